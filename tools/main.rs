@@ -5,12 +5,15 @@ mod run;
 mod screenshots;
 mod soak;
 
-// These three files belong to the tests.
+// These four files belong to the tests.
 #[allow(dead_code, clippy::unwrap_used)]
 #[path = "../tests/common/fake.rs"]
 mod fake;
 #[path = "../tests/common/pty/process.rs"]
 mod pty_process;
+#[allow(dead_code)]
+#[path = "../tests/common/screen.rs"]
+mod screen;
 #[allow(clippy::unwrap_used)]
 #[path = "../tests/clusters/support/series.rs"]
 mod series;

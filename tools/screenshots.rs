@@ -67,7 +67,7 @@ pub fn incident(file: &str) -> Result<()> {
     s.wait("HEALTHY", 60)?;
     pause(5);
     fill_quota(s.run.pid())?;
-    s.wait("RECOVERY PLAN", 20)?;
+    s.wait("Recovery plan", 20)?;
     pause(15);
     s.keys("R")?;
     s.wait("f1 details", 10)?;
@@ -232,7 +232,7 @@ fn cluster(directory: &Path) -> Result<()> {
     s.show("5")?;
     pause(11);
     s.keys("u")?;
-    s.wait("LARGEST KEYS", 60)?;
+    s.wait("Largest keys", 60)?;
     s.save_screenshot(directory, "keys")?;
     s.show("6")?;
     s.keys("\r")?;
@@ -244,11 +244,11 @@ fn cluster(directory: &Path) -> Result<()> {
 fn no_space(directory: &Path) -> Result<()> {
     let mut s =
         Session::start(80, 24, &["lab", "--members", "3", "--load", "kubernetes", "--quota", "4MiB"])?;
-    s.wait("RECOVERY PLAN", 600)?;
+    s.wait("Recovery plan", 600)?;
     pause(15);
     s.save_screenshot(directory, "nospace")?;
     s.keys("f")?;
-    s.wait("GROWTH", 10)?;
+    s.wait("growth of", 10)?;
     pause(1);
     s.save_screenshot(directory, "finding-chart")?;
     s.quit()

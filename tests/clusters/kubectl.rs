@@ -247,7 +247,7 @@ async fn dashboard_opens_after_the_plan_is_confirmed_and_leaves_no_key_or_proces
     terminal.wait("Start? [y/N]");
     terminal.send("y\n");
     terminal.wait_until("the cluster", |screen| {
-        screen.contains(&format!("etcdtop {CONTEXT}")) && screen.contains("★ leader")
+        screen.contains(&format!("etcdtop {CONTEXT}")) && screen.contains('★')
     });
     crate::common::process::send(terminal.pid(), Signal::KILL);
 
@@ -383,12 +383,12 @@ async fn hung_member_is_out_of_reach_until_the_api_server_responds() {
     let cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
     let laptop = Laptop::for_cluster(&cluster);
     let terminal = laptop.open(&[]);
-    terminal.wait("★ leader");
+    terminal.wait("m1 ★");
     laptop.write("api-server-hung", "");
     cluster.suspend(0).unwrap();
     terminal.wait_words("the state of etcd is unknown: kubectl timed out");
     std::fs::remove_file(laptop.home().join("api-server-hung")).unwrap();
     terminal.wait("✖ hung");
     cluster.resume(0).unwrap();
-    terminal.wait("★ leader");
+    terminal.wait("m1 ★");
 }

@@ -15,6 +15,7 @@ use rustix::process::Signal;
 
 use crate::common::process::{child_with_name, children, is_alive, members, send};
 use crate::common::pty::Pty;
+use crate::common::screen::{has_healthy_members, pane, pane_text};
 use crate::common::{clean_command, wait_for, wait_timeout};
 use crate::support::capacity::{Reservation, reserve_blocking};
 use crate::support::cluster::TestCluster;
@@ -122,8 +123,7 @@ fn readers_have_their_own_names_and_stop_by_an_action_or_with_the_lab() {
         .map(|name| p.wait_for(name, || child_with_name(p.pid(), name)));
     p.keys("3");
     p.wait_until("the writer and the reader beside the coach", |screen| {
-        let writers = screen.split_once("WRITERS").unwrap_or_default().1;
-        writers.contains("backup-operator")
+        pane_text(screen, "Writes by prefix").contains("backup-operator")
             && screen.contains("cost-exporter (pid")
             && screen.contains("2 hints left")
     });
@@ -149,7 +149,7 @@ fn scenario_killed_during_preparation_leaves_nothing() {
     let etcd = WrappedEtcd::without_fsync();
     let mut p = etcd.pty(120, 40, &["lab", "nospace"], &[]);
     // The coach appears no later than the members.
-    let screen = p.wait_until("the lab", |s| s.contains("preparing") || s.contains(" members healthy"));
+    let screen = p.wait_until("the lab", |s| s.contains("preparing") || has_healthy_members(s, 3));
     assert!(screen.contains("Coach: "), "{screen}");
     let pid = p.pid();
     let (members, directories) = (members(pid), directories(pid));
@@ -188,8 +188,8 @@ fn scenario_can_be_solved_in_the_dashboard() {
     p.wait("step 3 of 4");
     p.keys("1");
     let screen = p.wait("★ leader");
-    let row = screen.lines().find(|row| row.contains("★ leader")).unwrap();
-    let name = row.trim_start_matches(['▸', ' ']).split(' ').next().unwrap();
+    let row = pane(&screen, "Members").into_iter().find(|row| row.contains("★ leader")).unwrap();
+    let name = row.split(' ').next().unwrap();
     let leader = members(pid).into_iter().find(|member| {
         let args = std::fs::read_to_string(format!("/proc/{member}/cmdline")).unwrap();
         args.contains(&format!("--name={name}"))

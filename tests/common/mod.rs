@@ -15,6 +15,7 @@ pub mod pty;
 pub mod recordings;
 pub mod repository;
 pub mod run;
+pub mod screen;
 pub mod tables;
 pub mod watch;
 

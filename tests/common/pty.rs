@@ -15,6 +15,7 @@ use rustix::process::Signal;
 
 use super::process::{children, send, wait_for_process, wait_until_stopped};
 use super::run::program;
+use super::screen::{has_healthy_members, shows};
 use super::{wait_for, wait_for_async, wait_timeout};
 use process::{PtyProcess, size};
 
@@ -213,7 +214,12 @@ impl Pty {
 
     /// Waits until this text is on the screen. Returns the screen.
     pub fn wait(&self, text: &str) -> String {
-        self.wait_until(text, |screen| screen.contains(text))
+        self.wait_until(text, |screen| shows(screen, text))
+    }
+
+    /// Waits until the cluster has `count` members, and all are healthy. Returns the screen.
+    pub fn wait_healthy(&self, count: usize) -> String {
+        self.wait_until(&format!("{count} healthy members"), |screen| has_healthy_members(screen, count))
     }
 
     /// Waits until these words are on the screen in this order. Other words can be between them, for example in a table.
@@ -262,7 +268,7 @@ impl Pty {
     /// Opens a plan with `key`, and waits until its dialog has `text`. Returns the screen.
     pub fn open_plan(&mut self, key: &str, text: &str) -> String {
         self.keys(key);
-        self.wait_until(text, |screen| screen.contains("f1 details") && screen.contains(text))
+        self.wait_until(text, |screen| screen.contains("f1 details") && shows(screen, text))
     }
 
     /// Types `keys` until `check` returns true for the screen. The long pause lets a busy program answer first.

@@ -2,6 +2,7 @@
 
 use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
 use crate::host::{Host, downloaded};
+use crate::screen::{pane_text, summary};
 use crate::terminal::HostTerminal;
 use crate::{column, wait_for};
 
@@ -96,5 +97,7 @@ fn data_on_a_hung_mount_is_not_called_lost_and_is_read_when_the_mount_is_back() 
     terminal.wait("/mnt/hung");
     m1.run("kill -CONT $(cat /run/lower.pid)");
     let screen = terminal.wait("systemctl start etcd");
-    assert!(!screen.split("EVENTS").next().unwrap().contains("/mnt/hung"), "{screen}");
+    // An earlier event can still name the mount.
+    let current = [summary(&screen), pane_text(&screen, "Findings")];
+    assert!(current.iter().all(|text| !text.is_empty() && !text.contains("/mnt/hung")), "{screen}");
 }

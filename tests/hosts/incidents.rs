@@ -225,7 +225,7 @@ fn wait_until_leaderless(host: &Host) {
 /// Opens the dashboard in a wide terminal, and waits until it has printed `word`. It presses `e` if there are more steps.
 fn wait_for_dashboard(host: &Host, flags: &str, word: &str) {
     host.run(&format!(
-        "rm -f screen; (until grep -q 'steps)' screen; do sleep 0.2; done; printf e; sleep infinity) 2>/dev/null |
+        "rm -f screen; (until grep -q ': details' screen; do sleep 0.2; done; printf e; sleep infinity) 2>/dev/null |
          TERM=xterm script -qfc 'stty cols 300 rows 40; exec etcdtop {flags}' screen >/dev/null 2>&1 &
          echo $! >dashboard"
     ));

@@ -14,6 +14,9 @@ mod kubeadm;
 mod kubernetes;
 mod plain;
 mod restore;
+#[allow(dead_code)] // the other test programs use the rest
+#[path = "../common/screen.rs"]
+mod screen;
 mod supervisors;
 mod terminal;
 mod tls;

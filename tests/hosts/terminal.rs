@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::host::Host;
+use crate::screen::{has_healthy_members, shows};
 use crate::wait_for;
 
 const KEY_PAUSE: Duration = Duration::from_millis(200);
@@ -38,13 +39,24 @@ impl<'a> HostTerminal<'a> {
     /// Returns the screen when it has the text.
     #[track_caller]
     pub fn wait(&self, text: &str) -> String {
-        wait_for(text, || {
+        self.wait_until(text, |screen| shows(screen, text))
+    }
+
+    /// Returns the screen when the cluster has `count` members, and all are healthy.
+    #[track_caller]
+    pub fn wait_healthy(&self, count: usize) -> String {
+        self.wait_until(&format!("{count} healthy members"), |screen| has_healthy_members(screen, count))
+    }
+
+    #[track_caller]
+    fn wait_until(&self, what: &str, check: impl Fn(&str) -> bool) -> String {
+        wait_for(what, || {
             let screen = self.screen();
-            if screen.contains(text) {
+            if check(&screen) {
                 return Ok(screen);
             }
             let has_exited = screen.lines().any(|line| line.starts_with("exit code "));
-            assert!(!has_exited, "the program exited without {text:?} on the screen:\n{screen}");
+            assert!(!has_exited, "the program exited without {what:?} on the screen:\n{screen}");
             Err(screen)
         })
     }

@@ -22,6 +22,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use super::dashboard::{idle, key_latencies};
 use super::{log, snapshot};
 use crate::run::{COLUMNS, ROWS, Run, program, quantile_of};
+use crate::screen::pane;
 
 const SUBNETS: u8 = 20;
 const HOSTS: u8 = 250;
@@ -82,8 +83,7 @@ fn wait_for_top_client(run: &Run, name: &str) -> Result<()> {
         let output = run.output();
         terminal.process(&output[known..]);
         known = output.len();
-        let mut table = terminal.screen().rows(0, COLUMNS).skip_while(|row| !row.contains("CLIENTS"));
-        if table.nth(1).is_some_and(|row| row.contains(name)) {
+        if pane(&terminal.screen().contents(), "Clients").get(1).is_some_and(|row| row.contains(name)) {
             return Ok(());
         }
         sleep(Duration::from_millis(20));

@@ -8,6 +8,7 @@ use color_eyre::eyre::bail;
 
 use super::svg;
 use crate::run::{Run, program};
+use crate::screen::{has_healthy_members, shows};
 
 /// etcdtop writes each frame inside a synchronized update.
 const END_OF_FRAME: &[u8] = b"\x1b[?2026l";
@@ -53,7 +54,12 @@ impl Session {
     }
 
     pub fn wait(&self, what: &str, seconds: u64) -> Result<()> {
-        self.wait_until(what, seconds, |screen| screen.contents().contains(what))
+        self.wait_until(what, seconds, |screen| shows(&screen.contents(), what))
+    }
+
+    /// Waits until the cluster has `count` members, and all are healthy.
+    pub fn wait_healthy(&self, count: usize, seconds: u64) -> Result<()> {
+        self.wait_until("healthy members", seconds, |screen| has_healthy_members(&screen.contents(), count))
     }
 
     fn wait_until(&self, what: &str, seconds: u64, check: impl Fn(&vt100::Screen) -> bool) -> Result<()> {

@@ -13,7 +13,7 @@ use crate::run::program;
 
 const START: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tools/staging/start");
 const ON: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tools/staging/on");
-const ALL_HEALTHY: &str = "3 of 3 members healthy";
+const MEMBERS: usize = 3;
 
 /// More than half of the db becomes reclaimable. The second burst stays, because the data in use makes the
 /// stall. The API server would compact only after several minutes.
@@ -71,7 +71,7 @@ impl StagingHosts {
         // `on` clears the environment.
         let args = [state.as_str(), ON, "1", "env", "ETCDTOP_THEME=dark", "TZ=UTC", "etcdtop"];
         let session = Session::start_through("env", columns, rows, &args)?;
-        session.wait(ALL_HEALTHY, 60)?;
+        session.wait_healthy(MEMBERS, 60)?;
         Ok(session)
     }
 }
@@ -98,7 +98,7 @@ fn hung_member(hosts: &StagingHosts, directory: &Path) -> Result<()> {
     s.wait("next  ", 10)?;
     pause(8);
     hosts.run(3, "pkill -CONT --exact etcd")?;
-    s.wait(ALL_HEALTHY, 30)?;
+    s.wait_healthy(MEMBERS, 30)?;
     pause(2);
     s.save_animation(directory, "hung-animated", from)?;
     // Two steps of 10 s then lead to the middle of the hang.
@@ -127,13 +127,13 @@ fn heavy_reader(hosts: &StagingHosts, directory: &Path) -> Result<()> {
     s.show("2")?;
     // Moves down to the row whose chart shows the start of the load.
     for _ in 0..20 {
-        if s.text().contains("CLIENT READS") {
+        if s.text().contains("╭ Client reads") {
             break;
         }
         s.keys("j")?;
         pause(1);
     }
-    s.wait("CLIENT READS", 5)?;
+    s.wait("╭ Client reads", 5)?;
     s.save_screenshot(directory, "members")?;
     hosts.run(1, "repair heavy-reader")?;
     s.quit()

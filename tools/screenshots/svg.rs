@@ -165,6 +165,20 @@ fn shapes(c: char) -> Option<(Vec<[f32; 4]>, f32)> {
         '─' => one([0.0, 0.47, 1.0, 0.07]),
         '━' => one([0.0, 0.42, 1.0, 0.17]),
         '│' => one([0.44, 0.0, 0.12, 1.0]),
+        '┃' => one([0.33, 0.0, 0.34, 1.0]),
+        // The corners of a font would not meet these lines.
+        '╭' | '╮' | '╰' | '╯' | '├' | '┤' | '┬' | '┴' | '┼' => {
+            let arms = [
+                ("╮╯┤┬┴┼", [0.0, 0.47, 0.56, 0.07]),
+                ("╭╰├┬┴┼", [0.44, 0.47, 0.56, 0.07]),
+                ("╰╯├┤┴┼", [0.44, 0.0, 0.12, 0.54]),
+                ("╭╮├┤┬┼", [0.44, 0.47, 0.12, 0.53]),
+            ];
+            Some((
+                arms.into_iter().filter(|(symbols, _)| symbols.contains(c)).map(|(_, arm)| arm).collect(),
+                1.0,
+            ))
+        }
         '\u{2800}'..='\u{28ff}' => {
             // The dots in the order of their bits: left, top.
             const DOTS: [(f32, f32); 8] = [

@@ -78,11 +78,6 @@ pub struct Observation {
 }
 
 impl Observation {
-    /// Returns a text of an operation with the short names of this view. Files and the lock have full names.
-    pub(crate) fn plain_text(&self, text: impl Into<Sentence>) -> String {
-        text.into().with_short_names(&self.view).to_string()
-    }
-
     pub(super) fn new(evidence: Arc<ClusterEvidence>, interval: Duration) -> Self {
         Self {
             verdict: assess_cluster(&evidence),

@@ -29,7 +29,7 @@ pub const fn text_columns(pane: Rect) -> u16 {
     pane.width.saturating_sub(FRAME_COLUMNS)
 }
 
-/// Returns the title of a pane: its name, and the value of now.
+/// Returns the title of a pane: its name, and its current value.
 pub fn title(name: impl IntoLine, now: impl IntoLine) -> StyledLine {
     join([bold(name), now.into_line()], "  ")
 }

@@ -12,6 +12,7 @@ use super::draw;
 use crate::config::ThemeName;
 use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo, SymbolSet};
 use crate::dashboard::state::{Key, Keymap, Message, State, update};
+use crate::diagnose::{FindingKind, worst_problem_of};
 use crate::model::{
     Alarm, AlarmKind, Bytes, ClusterEvidence, ClusterId, ClusterView, Conflict, Endpoint, MemberId,
     MemberState, Role,
@@ -101,6 +102,31 @@ fn text(s: &mut State, width: u16, height: u16) -> String {
         line.trim_end().to_owned() + "\n"
     };
     rows.map(line).collect()
+}
+
+/// Returns the rows of the pane whose title starts with `title`, without its frame.
+fn pane(shown: &str, title: &str) -> Vec<String> {
+    let mut rows = shown.lines().map(|line| line.chars().collect::<Vec<_>>());
+    let wanted: Vec<_> = format!(" {title}").chars().collect();
+    let columns = rows.find_map(|row| {
+        let left = (0..row.len()).find(|x| "╭├┬┼".contains(row[*x]) && row[x + 1..].starts_with(&wanted))?;
+        Some(left..(left + 1..row.len()).find(|x| "╮┤┬┼".contains(row[*x]))?)
+    });
+    let columns = columns.unwrap_or_else(|| panic!("no pane {title}:\n{shown}"));
+    let rows = rows.take_while(|row| row.get(columns.start).is_some_and(|c| "│┃".contains(*c)));
+    let rows: Vec<_> =
+        rows.map(|row| String::from_iter(&row[columns.clone()][1..]).trim_end().to_owned()).collect();
+    assert!(!rows.is_empty(), "no row in the pane {title}:\n{shown}");
+    rows
+}
+
+/// Joins the rows of a screen or of a pane to one line, without frames.
+fn words(shown: &str) -> String {
+    shown.replace(['│', '┃'], " ").split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+fn pane_words(shown: &str, title: &str) -> String {
+    words(&pane(shown, title).join(" "))
 }
 
 fn hung() -> ClusterEvidence {
@@ -357,9 +383,13 @@ fn member_states_are_readable_at_80x24() {
         for m in &s.shown.view.members {
             let label = m.label();
             let start: String = label.chars().take(5).collect();
-            let is_row =
-                |line: &&str| line.contains(&start) && line.contains(&format!(" {}", m.state.label()));
-            assert!(shown.lines().any(|l| is_row(&l)), "{name}: {label} {}\n{shown}", m.state.label());
+            let word = match worst_problem_of(&s.shown.findings, m).map(|finding| finding.kind) {
+                Some(FindingKind::Fragmentation) if m.state.is_healthy() => "fragmented",
+                Some(FindingKind::Alarm(alarm)) if m.state.is_healthy() => alarm.as_str(),
+                _ => m.state.label(),
+            };
+            let is_row = |line: &str| line.contains(&start) && line.contains(&format!(" {word}"));
+            assert!(shown.lines().any(is_row), "{name}: {label} {word}\n{shown}");
         }
         assert!(shown.contains(&s.shown.verdict.headline), "{name}:\n{shown}");
     }
@@ -408,7 +438,7 @@ fn scrolling_stops_at_the_end_of_the_text() {
 fn small_terminal_shows_a_message() {
     let mut s = state(&[healthy(3)]);
     assert_eq!(text(&mut s, 39, 12).trim(), "39x12: needs 40x12; q quits");
-    assert!(text(&mut s, 10, 3).starts_with("10x3: nee"), "{}", text(&mut s, 10, 3));
+    assert!(text(&mut s, 10, 3).starts_with("10x3:"), "{}", text(&mut s, 10, 3));
 }
 
 #[test]

@@ -107,7 +107,7 @@ const fn color(index: u8) -> Color {
 }
 
 /// Each group of symbols with its ASCII form.
-const ASCII: [(&str, char); 17] = [
+const ASCII: [(&str, char); 18] = [
     ("─–╌▒", '-'),
     ("│", '|'),
     ("╭╮╰╯┌┐└┘├┤┬┴┼●", '+'),
@@ -115,7 +115,8 @@ const ASCII: [(&str, char); 17] = [
     ("←‹", '<'),
     ("↑", '^'),
     ("↓▼✓", 'v'),
-    ("★•", '*'),
+    ("★", '*'),
+    ("•", 'i'),
     ("▲", '!'),
     ("✖▇", 'x'),
     ("○·┈", '.'),

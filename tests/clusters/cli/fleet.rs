@@ -254,10 +254,10 @@ async fn fleet_is_sorted_worst_first_and_enter_opens_a_cluster() {
     p.keys("j\r");
     p.wait_until("the dashboard of big", |s| s.contains("etcdtop big") && s.contains("DEGRADED"));
     p.keys("2VV");
-    p.wait("SINCE START");
+    p.wait("Signals  since start");
     // Escape goes back to the overview, then to the fleet, where the same row is selected.
     p.keys("\x1b");
-    p.wait_until("the overview", |s| s.contains("MEMBER ") && s.contains("esc fleet"));
+    p.wait_until("the overview", |s| s.contains("Alarms") && s.contains("esc fleet"));
     p.keys("\x1b");
     let screen = p.wait("3 clusters: 1 unreachable, 1 degraded, 1 healthy");
     assert!(screen.lines().nth(row_of(&screen, "big")).unwrap().contains('▸'), "{screen}");

@@ -4,6 +4,7 @@ use rustix::process::Signal;
 
 use crate::common::process::{is_alive, members, send};
 use crate::common::pty::Pty;
+use crate::common::screen::pane_text;
 use crate::support::capacity::reserve_blocking;
 use crate::support::cluster::TestCluster;
 use crate::support::wrapped_etcd::WrappedEtcd;
@@ -33,11 +34,11 @@ fn lab_shows_a_cluster_and_removes_it_on_quit() {
     p.wait("accepts TCP, no response for");
     // Keys still work while a member hangs.
     p.keys("2VV");
-    p.wait("SINCE START");
+    p.wait("Signals  since start");
     // A click on the first tab.
     p.keys(":mouse\r");
     p.keys("\x1b[<0;5;39M\x1b[<0;5;39m");
-    p.wait("ALARMS   none");
+    p.wait_until("no alarms", |s| pane_text(s, "Alarms") == "✓ none");
     send(members[2], Signal::KILL);
     p.wait("quorum lost: 1 of 3 voters responds");
     send(members[1], Signal::CONT);
@@ -71,7 +72,7 @@ fn earlier_time_of_a_live_cluster_can_be_shown() {
     let is_earlier = |screen: &str| screen.lines().next().is_some_and(|l| l.contains(" ago "));
     // On the host, the evidence is the log. An event in it leads to its time.
     p.keys("f");
-    p.wait("LOG   warnings and events");
+    p.wait("Log  warnings and events");
     p.keys("/hung (before\r\r");
     p.wait_until("the member when it began to hang", |s| s.contains("DEGRADED") && is_earlier(s));
     // On a busy machine, the previous event can be about a slow member.

@@ -11,6 +11,7 @@ use serde_json::json;
 
 use crate::common::process::send;
 use crate::common::pty::Pty;
+use crate::common::screen::pane;
 use crate::common::wait_for;
 use crate::support::capacity::reserve_blocking;
 use crate::support::cluster::TestCluster;
@@ -26,7 +27,9 @@ fn open_log(cluster: &TestCluster) -> Pty {
 
 fn wait_for_row(p: &Pty, member: &str, text: &str) {
     p.wait_until(&format!("{text:?} from {member}"), |screen| {
-        screen.lines().any(|row| row.split_whitespace().nth(1) == Some(member) && row.contains(text))
+        pane(screen, "Log")
+            .iter()
+            .any(|row| row.split_whitespace().nth(1) == Some(member) && row.contains(text))
     });
 }
 
@@ -52,7 +55,7 @@ async fn stopped_leader_has_its_last_lines_and_the_election_has_member_names() {
         others.any(|m| screen.contains(&format!("{} became leader at term", m.name)))
     });
     p.keys("\r");
-    p.wait_words(r#"LOG OF raw line {"level":"info""#);
+    p.wait_words(r#"Log raw line {"level":"info""#);
     p.keys("\x1b");
     p.wait("warnings and events");
     p.keys("\x1b");
@@ -112,17 +115,9 @@ async fn log_is_followed_after_hostile_lines_a_truncation_and_a_rotation() {
 fn lab_has_the_log_of_a_member_that_does_not_start() {
     let _reservation = reserve_blocking(3);
     let etcd = WrappedEtcd::without_fsync();
-    let mut p = etcd.pty(160, 40, &["lab", "replace", "--seed", "0"], &[]);
+    // A narrower row would lose the middle of the error.
+    let mut p = etcd.pty(300, 40, &["lab", "replace", "--seed", "0"], &[]);
     p.wait("2 hints left");
     p.keys("4/wal\r");
-    // The error can continue in a second row.
-    p.wait_until("the error from m3", |screen| {
-        let rows: Vec<_> = screen.lines().collect();
-        rows.windows(2).any(|pair| {
-            // A row that continues a text has no time and no member.
-            let rest = if pair[1].chars().skip(1).take(8).all(|c| c == ' ') { pair[1] } else { "" };
-            let words: Vec<_> = pair[0].split_whitespace().chain(rest.split_whitespace()).collect();
-            words.get(1) == Some(&"m3") && words.join(" ").contains("crc mismatch")
-        })
-    });
+    wait_for_row(&p, "m3", "crc mismatch");
 }

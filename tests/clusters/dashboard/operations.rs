@@ -14,6 +14,7 @@ use crate::common::process::{children, is_alive, send, wait_for_process};
 use crate::common::proxy::{FaultProxy, ProxyFault, endpoints_of};
 use crate::common::pty::{DETECT_PASTES, Pty};
 use crate::common::run::program;
+use crate::common::screen::shows;
 use crate::common::{clean_command, wait_for};
 use crate::support::capacity::reserve_blocking;
 use crate::support::cluster::{TestCluster, behind_proxies};
@@ -100,9 +101,7 @@ impl OperationTest {
 
     /// Opens the plan of a rolling defragmentation that has no other steps, and types the name. Enter then starts the operation.
     fn open_defragmentation(&self, p: &mut Pty) {
-        p.wait_until("healthy members", |s| {
-            s.contains("3 of 3 members healthy") || s.contains("1 of 1 members healthy")
-        });
+        p.wait_healthy(self.cluster.members().len());
         p.open_plan("D", " and press enter:");
         p.wait_until("the choice about a snapshot", |s| {
             s.contains("[x] save one first") || s.contains("too little space")
@@ -205,9 +204,11 @@ fn plan_is_not_confirmed_by_accident() {
     assert!(p.screen().contains("f1 details"), "{}", p.screen());
     // The name is there, so a typed Enter starts the plan.
     p.keys("\r");
-    p.wait("OPERATION LOG");
-    let shown =
-        p.wait_until("the end of the operation", |s| s.contains("Rolling defragmentation of lab: done"));
+    p.wait("Operation log");
+    p.wait("Rolling defragmentation of lab: done");
+    // The Overview has only the newest lines.
+    p.keys("4VV");
+    let shown = p.wait("Log  only etcdtop");
     for member in ["m1", "m2", "m3"] {
         assert!(shown.contains(&format!("defragment {member}: done")), "{shown}");
     }
@@ -297,7 +298,7 @@ fn quit_right_after_confirmation_does_not_drop_the_plan() {
     let mut p = test.etcdtop();
     open(&mut p);
     p.keys("\r");
-    p.wait("OPERATION LOG");
+    p.wait("Operation log");
     send(p.pid(), Signal::TERM);
     assert_eq!(p.exit().exit_code(), 143);
     let journal = test.journal();
@@ -371,7 +372,7 @@ fn killed_operation_is_shown_and_does_not_block_the_next() {
     test.open_defragmentation(&mut next);
     next.keys("\r");
     next.wait_until("the end of the operation", |s| s.contains("Rolling defragmentation  done in"));
-    next.wait_until("no finding about the interrupted operation", |s| !s.contains("was interrupted"));
+    next.wait_until("no finding about the interrupted operation", |s| !shows(s, "was interrupted"));
     next.keys("q");
     assert!(next.exit().success());
 }
@@ -388,14 +389,14 @@ fn operation_killed_during_a_step_is_resumed() {
     let mut next = test.etcdtop();
     next.wait_words("was interrupted in step");
     next.wait("resume it");
-    next.wait_until("three healthy members", |s| s.contains("3 of 3 members healthy"));
+    next.wait_healthy(3);
     next.open_plan("o", "[x] save one first");
     test.type_name(&mut next);
     next.keys("\r");
     next.wait_until("the end of the operation", |s| {
         s.contains("  done in") && s.to_lowercase().contains("defragmentation")
     });
-    next.wait_until("no finding about the interrupted operation", |s| !s.contains("was interrupted"));
+    next.wait_until("no finding about the interrupted operation", |s| !shows(s, "was interrupted"));
     assert!(test.journal().contains("\"continues\":\"2"), "{}", test.journal());
     next.keys("q");
     assert!(next.exit().success());
@@ -408,7 +409,7 @@ fn snapshot_survives_suspension_and_is_resumed_after_kill() {
     let test = OperationTest::behind_a_proxy();
     fill(&test.cluster, 16, 1, 512);
     let mut p = test.etcdtop();
-    p.wait("1 of 1 members healthy");
+    p.wait_healthy(1);
     test.set_fault(ProxyFault::Delay(Duration::from_millis(20)));
     let start = |p: &mut Pty, key: &str| {
         p.open_plan(key, " passed");
@@ -447,7 +448,7 @@ fn full_disk_fails_the_snapshot_and_leaves_no_file() {
     // Without the list of locks, etcdtop must assume that etcd uses this disk.
     let script = format!("mount --bind /dev/null /proc/locks; {fill_disk}");
     let mut p = test.etcdtop_on_a_small_disk(&test.snapshots(), "400m", &script);
-    p.wait("1 of 1 members healthy");
+    p.wait_healthy(1);
     test.set_fault(ProxyFault::Delay(Duration::from_millis(20)));
     p.open_plan("s", " passed");
     p.keys("\r");
@@ -503,7 +504,7 @@ fn result_of_a_compaction_has_the_freed_size_and_the_snapshot() {
     let test = OperationTest::start(SandboxOptions { members: 1, ..SandboxOptions::default() });
     fill(&test.cluster, 1, 40, 100);
     let mut p = test.etcdtop();
-    p.wait("1 of 1 members healthy");
+    p.wait_healthy(1);
     p.open_plan("c", "[x] save one first");
     p.keys(&test.cluster.short_name());
     p.keys("\r");

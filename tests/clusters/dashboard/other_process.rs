@@ -7,6 +7,7 @@ use crate::common::job::JobHost;
 use crate::common::process::send;
 use crate::common::pty::Pty;
 use crate::common::run::json;
+use crate::common::screen::{pane_text, summary, verdict};
 use crate::support::cluster::TestCluster;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -26,13 +27,18 @@ async fn operation_of_another_host_is_visible_and_blocks_plans_until_it_ends() {
     let mut run = there.start(&["defrag", "--confirm", &name, "--wait", "10m"]);
     let planned = run.wait_for_event("the plan", |e| e["event"] == "planned").await;
     let second = planned["steps"][1]["title"].as_str().unwrap();
-    let shown = p.wait(&format!(" reclaimed; waiting to {second}"));
-    for expected in
-        ["Rolling defragmentation  █████████░", "2 of 3", "  1 ✓ ", "  2   about ", "runs in another etcdtop"]
-    {
-        assert!(shown.contains(expected), "{expected}:\n{shown}");
-    }
+    // With 80 columns, the header has no room for what the operation waits for.
+    p.resize(160, 24);
+    p.wait(&format!(" reclaimed; waiting to {second}"));
     p.wait(&format!(", process {}", run.pid()));
+    p.resize(80, 24);
+    p.wait_until("the progress in 80 columns", |s| {
+        let (header, steps) = (summary(s), pane_text(s, "Storage"));
+        let progress = ["Rolling defragmentation  ━", "━─", "2 of 3", "runs in another etcdtop"];
+        verdict(s).chars().count() <= 80
+            && progress.iter().all(|text| header.contains(text))
+            && ["  1 ✓ ", "  2 ○ about "].iter().all(|text| steps.contains(text))
+    });
     p.keys("x");
     p.wait("stop it there");
 

@@ -145,7 +145,7 @@ async fn dashboard_runs_a_hash_check() {
         p.keys("\r");
         p.wait("3 members have the same data at revision");
         p.keys("4VV");
-        p.wait("LOG   only etcdtop");
+        p.wait("Log  only etcdtop");
         p.wait("3 members have the same data at revision");
         p.wait(": done");
         p.keys("q");

@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 
 use crate::common::pty::Pty;
 use crate::common::run::{json, run};
+use crate::common::screen::{pane, shows};
 use crate::common::wait_for;
 use crate::common::watch::PollWatch;
 use crate::support::cluster::{NEWEST, TestCluster, test_each_version};
@@ -85,8 +86,8 @@ fn open_load(args: &[&str]) -> Pty {
     p
 }
 
-fn top_client(screen: &str) -> &str {
-    screen.lines().skip_while(|line| !line.contains("CLIENTS")).nth(1).unwrap_or_default()
+fn top_client(screen: &str) -> String {
+    pane(screen, "Clients").into_iter().nth(1).unwrap_or_default()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -214,7 +215,7 @@ async fn recording_has_no_key_name_from_the_log() {
     p.wait(&format!("; key {PODS}"));
     // A finding about load has a key range too.
     p.keys("1");
-    p.wait_until("the finding", |s| s.contains("clients read") || s.contains("pod-lister"));
+    p.wait_until("the finding", |s| shows(s, "clients read") || s.contains("pod-lister"));
     p.keys("e");
     p.wait_words(&format!("slow requests: list {PODS}"));
     p.keys("\x1b");

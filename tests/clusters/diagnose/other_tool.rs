@@ -7,6 +7,7 @@ use etcd_client::Client;
 use crate::common::job::JobHost;
 use crate::common::pty::Pty;
 use crate::common::run::json;
+use crate::common::screen::{pane_text, shows};
 use crate::support::cluster::{TestCluster, test_each_version};
 use crate::support::operate::fill;
 use crate::support::slow_defragmentation::SlowDefragmentation;
@@ -24,7 +25,7 @@ async fn watch_another_tool(version: &str) {
     fill(&cluster, 24, 1, 512);
     cluster.wait_for_followers();
     let mut p = Pty::with_env(120, 40, &["--endpoints", &cluster.endpoints_text()], &[]);
-    p.wait("3 of 3 members healthy");
+    p.wait_healthy(3);
     // A defragmentation waits for a snapshot that its client does not read.
     let mut reader = Client::connect([cluster.endpoints()[1].raw()], None).await.unwrap();
     let mut stall = reader.snapshot().await.unwrap();
@@ -38,8 +39,8 @@ async fn watch_another_tool(version: &str) {
     call.await.unwrap().unwrap();
     p.wait_until("the result", |s| s.contains("1 of 3 done in") && s.contains("1 ✓ "));
     p.keys("\x1b");
-    let shown = p.wait_until("the event", |s| s.contains("EVENTS") && s.contains("m2 defragmented in"));
-    assert!(shown.contains('▓') && !shown.contains("planned"), "{shown}");
+    let shown = p.wait_until("the event", |s| pane_text(s, "Events").contains("m2 defragmented in"));
+    assert!(shown.contains('▓'), "{shown}");
     p.open_plan("D", "can make Kubernetes controllers restart");
 
     let job = JobHost::new(cluster.endpoints_text());
@@ -69,7 +70,7 @@ async fn commands_and_dashboard_agree_during_a_defragmentation() {
 
     let mut client = Client::connect([cluster.endpoints()[second].raw()], None).await.unwrap();
     tokio::spawn(async move { client.defragment().await });
-    p.wait_until("two voters at once", |s| s.contains("WARNING") && s.contains("run at the same time"));
+    p.wait_until("two voters at once", |s| s.contains("WARNING") && shows(s, "run at the same time"));
     assert_commands_agree(&monitor, 1, "warning").await;
 
     drop(own_stall);

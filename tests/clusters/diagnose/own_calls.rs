@@ -8,6 +8,7 @@ use itertools::Itertools;
 use crate::common::certs::TestCerts;
 use crate::common::job::JobHost;
 use crate::common::pty::Pty;
+use crate::common::screen::{pane, shows};
 use crate::common::wait_for;
 use crate::support::cluster::{NEWEST, TestCluster, test_each_version};
 
@@ -50,8 +51,8 @@ async fn fail_handshake(version: &str) {
     p.keys("4V/rejected\r");
     wait_for_own_row(&p, "unknown certificate authority");
     p.keys("1");
-    let screen = p.wait("ALARMS");
-    assert!(!screen.contains("a client"), "{screen}");
+    let screen = p.wait("Alarms");
+    assert!(!shows(&screen, "a client"), "{screen}");
 }
 
 test_each_version!(own_rejected_connection_is_not_a_finding, fail_handshake);
@@ -81,12 +82,12 @@ async fn own_expired_token_is_not_a_finding_but_the_password_of_a_client_is() {
     p.keys("4");
     wait_for_own_row(&p, "invalid auth token");
     p.keys("1");
-    let screen = p.wait("ALARMS");
-    assert!(!screen.contains("a client has a wrong password"), "{screen}");
+    let screen = p.wait("Alarms");
+    assert!(!shows(&screen, "a client has a wrong password"), "{screen}");
 
     p.wait_for("a finding about the client", || {
         cluster.try_etcdctl(&["get", "a", "--user", "root:wrong"]).unwrap_err();
-        p.screen().contains("a client has a wrong password").then_some(())
+        shows(&p.screen(), "a client has a wrong password").then_some(())
     });
 }
 
@@ -128,7 +129,8 @@ async fn make_slow_requests(version: &str) {
     p.wait("leader m1");
     p.keys("3");
     let screen = p.wait("list /app/");
-    let rows = screen.lines().filter_map(|row| row.split_whitespace().next_tuple());
+    let table = pane(&screen, "Slow requests");
+    let rows = table.iter().filter_map(|row| row.split_whitespace().next_tuple());
     let requests = rows.filter(|(kind, _)| ["get", "list", "write"].contains(kind)).sorted().collect_vec();
     assert_eq!(requests, [("list", "/app/"), ("write", "/app/a")], "{screen}");
 }

@@ -40,7 +40,7 @@ impl BrokenCluster {
         let is_note = state.kind == VerdictKind::Healthy;
         let rows = if is_note { 100 } else { 24 };
         let mut screen = Pty::with_env(80, rows, &args, &env);
-        screen.wait_words("3/3 healthy");
+        screen.wait_healthy(3);
         if state.advice == START {
             // The log of a member can be found only while it runs.
             screen.keys("4/elected\r");
@@ -73,6 +73,7 @@ impl BrokenCluster {
         }
         screen.wait_words(state.advice);
         if state.advice == START {
+            screen.wait(&format!("{START}   e: details"));
             screen.wait_words("4 log");
         }
         send(screen.pid(), Signal::TERM);

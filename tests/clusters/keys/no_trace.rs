@@ -76,16 +76,16 @@ async fn open_every_screen(version: &str) {
     p.wait("leader m1");
     let flood = Flood::start(client.clone());
     for (key, text) in [
-        ("2", "fsync"),
-        ("3", "flood: pods"),
+        ("2", "Signals fsync"),
+        ("3", "PREFIX pods flood"),
         ("4", "warnings and events"),
         ("6", "no snapshot"),
-        ("7", "RAFT"),
+        ("7", "Revisions Raft log"),
         ("5", "writes: sample of"),
-        ("3", "WRITERS (SAMPLE)"),
+        ("3", "Writes by prefix sample of"),
     ] {
         p.keys(key);
-        p.wait(text);
+        p.wait_words(text);
     }
     p.keys("q");
     assert!(p.exit().success());

@@ -27,14 +27,14 @@ async fn screen_leads_to_the_hot_key_and_watches_only_while_it_is_open() {
         24,
         &["--endpoints", &cluster.endpoints_text(), "--temp-dir", TEMP_DIR, "--record", &file],
     );
-    p.wait("leader");
+    p.wait("m1 ★");
     wait_for_watchers(&cluster, 0);
     p.keys("5");
     p.wait_words("widgets.acme.io 10 acme-operator");
     wait_for_watchers(&cluster, 1);
     p.wait("press u (reads");
     p.keys("u");
-    p.wait("live values");
+    p.wait("sizes: read ");
     for text in ["NAMESPACE", "▸invoice-", "prints the value"] {
         p.keys("\r");
         p.wait(text);

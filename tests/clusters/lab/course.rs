@@ -148,7 +148,7 @@ fn printed_commands_get_an_etcd_for_the_lab() {
     let mut shell = Command::new("sh");
     assert!(shell.args(["-ec", commands]).env("PATH", path).current_dir(&home).status().unwrap().success());
     let mut p = Pty::with_env(80, 24, &["lab", "--members=1"], &without_etcd);
-    p.wait("1/1");
+    p.wait_healthy(1);
     p.keys("q");
     assert!(p.exit().success());
 }

@@ -2,17 +2,17 @@
 
 use super::sandbox::choose;
 use crate::common::pty::Pty;
+use crate::common::screen::pane;
 use crate::support::capacity::reserve_blocking;
 use crate::support::wrapped_etcd::WrappedEtcd;
 
 /// The size in use and the db size of each member on the Overview, in MiB.
 fn sizes(screen: &str) -> Vec<(f64, f64)> {
-    let rows = screen.lines().skip_while(|line| !line.starts_with(" STORAGE")).skip(1).take(3);
     let of_row = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        [_, in_use, "MiB", size, "MiB", ..] => Some((in_use.parse().ok()?, size.parse().ok()?)),
+        [_name, _bar, in_use, "MiB", size, "MiB", ..] => Some((in_use.parse().ok()?, size.parse().ok()?)),
         _ => None,
     };
-    rows.filter_map(of_row).collect()
+    pane(screen, "Storage").iter().map(String::as_str).filter_map(of_row).collect()
 }
 
 fn wait_for_sizes(p: &Pty, what: &str, is_expected: impl Fn(usize, f64, f64) -> bool) {

@@ -17,6 +17,7 @@ use super::course::choose_action;
 use super::directories;
 use crate::common::process::members;
 use crate::common::pty::Pty;
+use crate::common::screen::pane;
 use crate::support::capacity::reserve_blocking;
 use crate::support::cluster::{NEWEST, TestCluster};
 use crate::support::wrapped_etcd::WrappedEtcd;
@@ -62,11 +63,10 @@ fn dump(wal: &Path) -> DumpedWal {
 
 /// Returns the index and the text of one member in each line, for three members in 80 columns.
 fn column(screen: &str, member: usize) -> Vec<(Option<u64>, String)> {
-    let lines = screen.lines().skip_while(|line| !line.starts_with(" RAFT LOG")).skip(1);
-    let lines = lines.take_while(|line| !line.starts_with(" ✓ committed"));
-    let cells = lines.map(|line| {
+    // The first row has the names.
+    let cells = pane(screen, "Raft log").into_iter().skip(1).map(|line| {
         let index = line.chars().take(10).collect::<String>().trim().replace(',', "").parse().ok();
-        (index, line.chars().skip(10 + 23 * member).take(23).collect::<String>().trim().to_owned())
+        (index, line.chars().skip(10 + 22 * member).take(22).collect::<String>().trim().to_owned())
     });
     cells.collect()
 }
@@ -83,11 +83,12 @@ fn has_same_entries(screen: &str, wals: &[DumpedWal; 3], member: usize) -> bool 
         let Some(entry) = wal.entries.iter().find(|e| e.index == *index) else { return text.is_empty() };
         let copies =
             wals.iter().flat_map(|w| &w.entries).filter(|e| e.index == *index && e.term == entry.term);
-        text.starts_with(&format!("{} {}", entry.term, entry.request))
-            && text.ends_with('✓') == (copies.count() >= 2)
+        let mark = if copies.count() >= 2 { '✓' } else { '○' };
+        text.starts_with(&format!("{mark} {:<2} {}", entry.term, entry.request))
     });
     let has_last = rows.iter().any(|(index, _)| *index == wal.entries.last().unwrap().index);
-    are_equal && has_last && rows.len() >= 5 && cells[0].1 == heading
+    // The coach, an overwritten entry and folded entries take rows.
+    are_equal && has_last && rows.len() >= 3 && cells[0].1 == heading
 }
 
 fn wait_for_same_entries(p: &Pty, lab: &Path) -> String {

@@ -21,6 +21,7 @@ use super::{directories, lab_processes};
 use crate::common::process::members;
 use crate::common::pty::Pty;
 use crate::common::run::program;
+use crate::common::screen::pane;
 use crate::common::wait_timeout;
 use crate::support::capacity::{reserve, reserve_blocking};
 use crate::support::cluster::NEWEST;
@@ -242,11 +243,9 @@ async fn sandbox_follows_a_compaction_and_a_new_member_of_another_client() {
 
 /// Returns the digit of the first entry of the open menu that contains `text`.
 fn digit_of(screen: &str, text: &str) -> Option<char> {
-    let (_, menu) = screen.split_once("Actions on the lab")?;
-    menu.lines().find_map(|line| {
-        let entry = line.split('│').nth(1)?.trim_start_matches([' ', '▸']);
-        entry.chars().next().filter(|digit| digit.is_ascii_digit() && entry.contains(text))
-    })
+    pane(screen, "Actions on the lab")
+        .iter()
+        .find_map(|entry| entry.chars().next().filter(|digit| digit.is_ascii_digit() && entry.contains(text)))
 }
 
 /// Opens the menu, and chooses the entries with these texts, one after the other.
@@ -292,13 +291,16 @@ fn lab_without_a_lesson_offers_faults_repairs_and_diagrams() {
     p.wait("HEALTHY");
     p.keys("7");
     p.wait("put lab/");
-    p.wait("GROWTH OF");
+    p.wait("growth of");
     p.keys("1");
     choose(&mut p, &["diagrams", "a lock"]);
     p.wait("The worker sends keep-alives");
     p.wait("lab/a, lab/b");
     choose(&mut p, &["diagrams", "the Raft log"]);
-    println!("{}", p.wait_until("the log", |screen| screen.contains("RAFT LOG") && screen.contains("pgdn")));
+    println!(
+        "{}",
+        p.wait_until("the log", |screen| screen.contains("╭ Raft log") && screen.contains("pgdn"))
+    );
     p.keys("\x1b[6~");
     p.wait_until("the leases", |screen| screen.contains("pgup back") && screen.contains("lab/a, lab/b"));
     let directories = directories(p.pid());

@@ -159,7 +159,7 @@ fn dashboard_does_not_count_or_remove_snapshots_of_another_cluster_with_the_same
     let west = start(&runtime, NEWEST);
     west.etcdctl(&["put", "site", "west"]);
     let mut p = Pty::with_env(120, 40, &["--endpoints", &west.endpoints_text()], &host.env());
-    p.wait("no snapshot here");
+    p.wait("last snapshot: none");
     p.keys("6");
     p.wait("other cluster");
     // Keep only the last one.
@@ -173,7 +173,7 @@ fn dashboard_does_not_count_or_remove_snapshots_of_another_cluster_with_the_same
     p.wait_until("the refusal", |s| s.lines().last().is_some_and(|l| l.contains("nothing to remove")));
     p.keys("\x1b");
     host.save_with_exit(&west, "west 2", 1);
-    p.wait("snapshot just now");
+    p.wait("last snapshot: just now");
     p.wait("  held");
     assert!(east_snapshots.iter().all(|file| file.exists()));
     p.keys("q");

@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use super::{ClusterChoice, SERVERS, read_past, replay_last_hour, start_with};
 use crate::common::pty::Pty;
 use crate::common::recordings::events;
+use crate::common::screen::pane;
 use crate::support::cluster::TestCluster;
 use crate::support::series::{GeneratedSeries, MemberMetrics, ServerKind};
 
@@ -88,29 +89,23 @@ async fn short_incident_and_gap_of_days_ago_have_their_times() {
         );
 
         let args = ["--endpoints", &cluster.endpoints_text(), "--prometheus", server.url()];
-        let mut dashboard = Pty::with_env(120, 40, &args, &[("TZ", "UTC")]);
+        // The gap must be several cells long, in the strip and in the chart.
+        let mut dashboard = Pty::with_env(400, 40, &args, &[("TZ", "UTC")]);
         dashboard.wait("of history from Prometheus");
         dashboard.keys("zzz");
         let screen = dashboard.wait("LAST 7 DAYS");
-        let line = screen
-            .lines()
-            .skip_while(|line| !line.contains("LAST 7 DAYS"))
-            .find(|line| line.starts_with(" m2"))
-            .unwrap();
-        let shape: String = line.chars().skip(12).map(|c| if c == '━' { '─' } else { c }).dedup().collect();
-        assert_eq!(shape.trim(), "─█─ ─", "{kind:?}: {screen}");
-        // The chart of the writes has the same gap in its last row. Its height depends on the findings above it.
-        let gap = line.chars().skip(30).position(|c| c == ' ').unwrap() + 31;
-        let writes = screen
-            .lines()
-            .skip_while(|line| !line.starts_with(" writes/s"))
-            .take_while(|line| !line.starts_with(" fsync"))
-            .filter(|line| !line.trim().is_empty())
-            .last()
-            .unwrap()
-            .chars()
-            .collect_vec();
-        assert!(writes[gap] == ' ' && writes[gap - 4] != ' ', "{kind:?}: {screen}");
+        let members = pane(&screen, "Members");
+        let start = members[0].split_once("LAST 7 DAYS").unwrap().0.chars().count();
+        let strip = members.iter().find(|row| row.starts_with("m2")).unwrap().chars().skip(start);
+        // A member on a busy machine can have a warning now.
+        let shape: String = strip.map(|c| if "━╍".contains(c) { '─' } else { c }).dedup().collect();
+        assert_eq!(shape.trim(), "─▇─ ─", "{kind:?}: {screen}");
+        // The chart of the writes has the gap too, in the same day.
+        let chart = pane(&screen, "Writes");
+        let writes = chart.last().unwrap().split_once('│').unwrap().1.chars().collect_vec();
+        let shape: String = writes.iter().map(|c| if *c == ' ' { ' ' } else { '█' }).dedup().collect();
+        let gap = writes.iter().rposition(|c| *c == ' ').unwrap();
+        assert_eq!((shape.trim(), gap * 7 / writes.len()), ("█ █", 5), "{kind:?}: {screen}");
         dashboard.keys(&format!(":{}\r", time(end - INCIDENT).replace('T', " ").replace('Z', "")));
         let screen = dashboard.wait("DEGRADED   2 of 3");
         assert!(screen.contains("3 d") && screen.contains("m2 is unreachable"), "{screen}");

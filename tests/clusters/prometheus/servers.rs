@@ -3,6 +3,7 @@
 use std::net::TcpListener;
 
 use crate::common::pty::Pty;
+use crate::common::screen::shows;
 use crate::support::cluster::TestCluster;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -16,7 +17,7 @@ async fn dashboard_and_contexts_work_while_prometheus_hangs_or_is_down() {
     {
         let mut dashboard = Pty::etcdtop(160, 40, &["--endpoints", &endpoints, "--prometheus", url]);
         dashboard.wait_until("the line", |screen| {
-            lines.iter().any(|line| screen.contains(line)) && screen.contains("★ leader")
+            lines.iter().any(|line| shows(screen, line)) && screen.contains("★ leader")
         });
         let output = String::from_utf8_lossy(&dashboard.bytes()).into_owned();
         assert!(output.find("did not respond within").is_none_or(|timeout| output[..timeout].contains('★')));

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::common::pty::Pty;
 use crate::common::recordings::events;
+use crate::common::screen::pane_text;
 use crate::common::wait_for;
 use crate::prometheus::fleet::diagnose;
 use crate::prometheus::{ClusterChoice, SERVERS, read_past, start_with};
@@ -133,7 +134,8 @@ async fn incident_in_prometheus_agrees_with_its_recording() {
     for server in &servers {
         let mut dashboard = Pty::etcdtop(120, 40, &["--endpoints", &endpoints, "--prometheus", server.url()]);
         let screen = dashboard.wait("of history from Prometheus");
-        assert!(screen.contains("UNREACHABLE") && screen.contains("writes/s"), "{screen}");
+        let has_writes = pane_text(&screen, "Writes").contains(|c| ('\u{2801}'..='\u{28ff}').contains(&c));
+        assert!(screen.contains("UNREACHABLE") && has_writes, "{screen}");
         dashboard.keys("4VV");
         dashboard.wait(&down);
         // A replay ends at the time of its start, and the members are scraped at different times.

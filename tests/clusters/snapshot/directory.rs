@@ -235,7 +235,7 @@ fn dashboard_lists_verifies_and_prunes_snapshots() {
     drop(part);
     let name = |file: &Path| file.file_name().unwrap().to_string_lossy().into_owned();
     let mut p = test.etcdtop();
-    p.wait("snapshot just now, verified");
+    p.wait("last snapshot: just now, verified");
     p.keys("6");
     p.wait(&name(&new));
     p.wait("left.db.part partial file");

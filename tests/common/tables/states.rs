@@ -51,7 +51,7 @@ impl ClusterState {
     }
 }
 
-pub const START: &str = "start etcd there (e shows 2 steps)";
+pub const START: &str = "start etcd there";
 const HUNG: &str = "continue the process";
 
 const HEALTHY: ClusterState = ClusterState {

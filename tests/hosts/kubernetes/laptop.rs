@@ -48,7 +48,7 @@ pub(super) fn check_outages(nodes: &[Host], laptop: &Host) {
     cp3.run("mv /etc/kubernetes/manifests/etcd.yaml .");
     terminal.wait("cp3 refuses connections");
     cp3.run("mv etcd.yaml /etc/kubernetes/manifests/");
-    terminal.wait("3 of 3 members healthy");
+    terminal.wait_healthy(3);
 
     for (stop, start) in [
         ("pkill -STOP -x kube-apiserver", "pkill -CONT -x kube-apiserver || true"),
@@ -62,7 +62,7 @@ pub(super) fn check_outages(nodes: &[Host], laptop: &Host) {
         let refused = laptop.try_run("kubectl etcdtop status").expect_code(4);
         assert!(refused.err.contains("so the state of etcd is unknown"), "{refused}");
         cp1.run(&format!("etcdtop status; {start}"));
-        terminal.wait("3 of 3 members healthy");
+        terminal.wait_healthy(3);
     }
     assert!(!terminal.output().contains("QUORUM"));
 
@@ -76,7 +76,7 @@ pub(super) fn check_outages(nodes: &[Host], laptop: &Host) {
     for node in [cp2, cp3] {
         node.run("systemctl start kubelet");
     }
-    terminal.wait("3 of 3 members healthy");
+    terminal.wait_healthy(3);
     quit(&terminal, laptop);
     nodes.iter().for_each(wait_until_ready);
 }
@@ -136,11 +136,11 @@ pub(super) fn check_stateful_set(nodes: &[Host], laptop: &Host) {
 
     let terminal = HostTerminal::start(laptop, "kubectl etcdtop -n db");
     terminal.wait(&format!("{CONTEXT}/db/store"));
-    terminal.wait("3 of 3 members healthy");
+    terminal.wait_healthy(3);
     laptop.run("kubectl -n db scale statefulset/store --replicas 2");
     terminal.wait("refuses connections: its pod is not running");
     laptop.run("kubectl -n db scale statefulset/store --replicas 3");
-    terminal.wait("3 of 3 members healthy");
+    terminal.wait_healthy(3);
     quit(&terminal, laptop);
     laptop.run("kubectl delete namespace db");
 }
@@ -149,7 +149,7 @@ fn open_dashboard(laptop: &Host) -> HostTerminal<'_> {
     let terminal = HostTerminal::start(laptop, "kubectl etcdtop");
     terminal.wait("Start? [y/N]");
     terminal.type_text("y\r");
-    let screen = terminal.wait("3 of 3 members healthy");
+    let screen = terminal.wait_healthy(3);
     assert!(screen.contains(&format!("etcdtop {CONTEXT}")), "{screen}");
     terminal
 }

@@ -159,7 +159,7 @@ fn host_of_a_learner_shows_the_voters() {
     m3.run("systemctl start etcd");
     wait_for_text(m3, "etcdtop diagnose --for 0s", "3 of 3 members healthy");
     let terminal = HostTerminal::start(m3, "etcdtop");
-    terminal.wait("3 of 3 members healthy");
+    terminal.wait_healthy(3);
     terminal.type_text("3");
     terminal.wait("no writes in the last");
     for command in ["health", "diagnose --for 0s"] {

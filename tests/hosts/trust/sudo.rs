@@ -4,6 +4,7 @@ use super::processes::login_count;
 use super::{AS_USER, start_in_background, start_other_etcd};
 use crate::etcd_hosts::EtcdHosts;
 use crate::host::Host;
+use crate::screen::shows;
 use crate::terminal::HostTerminal;
 use crate::wait_for;
 
@@ -106,7 +107,7 @@ fn container_of_the_caller_of_sudo_gets_no_password_at_a_reconnect() {
     wait_for("a reconnect", || {
         assert_eq!(login_count(host), "0");
         let screen = dashboard.screen();
-        if screen.contains("caller of sudo") { Ok(()) } else { Err(screen) }
+        if shows(&screen, "caller of sudo") { Ok(()) } else { Err(screen) }
     });
 }
 

@@ -5,6 +5,7 @@ use rustix::process::Signal;
 use crate::common::process::{children, send, wait_until_stopped};
 use crate::common::pty::shell::{IGNORED, dashboard_in_shell};
 use crate::common::pty::{DETECT_PASTES, Pty};
+use crate::common::screen::HELP;
 
 fn dashboard() -> Pty {
     let p = Pty::with_env(80, 24, &["--endpoints", "127.0.0.1:1,127.0.0.1:2,127.0.0.1:3"], &[DETECT_PASTES]);
@@ -46,9 +47,9 @@ fn escape_and_the_next_key_in_one_write_are_two_keys() {
     let mut p = dashboard();
     for (bytes, expected) in [("\x1b\x1b[B", "▸127.0.0.1:2"), ("\x1b3", "unknown: no member responds")] {
         p.keys("?");
-        p.wait("Keys (");
+        p.wait(HELP);
         p.send(bytes);
-        p.wait_until(expected, |s| s.contains(expected) && !s.contains("Keys ("));
+        p.wait_until(expected, |s| s.contains(expected) && !s.contains(HELP));
     }
     p.send("\x1bq");
     assert!(p.exit().success());

@@ -3,6 +3,7 @@
 use crate::common::pty::Pty;
 use crate::common::recordings::STORED;
 use crate::common::run::{etcdtop, wait_for_exit};
+use crate::common::screen::verdict;
 
 #[test]
 fn replay_seeks_and_plays_in_a_terminal() {
@@ -17,12 +18,14 @@ fn replay_seeks_and_plays_in_a_terminal() {
     p.keys(":90%\r");
     p.wait("2:17 of 2:33");
     p.keys("]");
-    let screen = p.wait("▲ DEGRADED  ");
+    // The events have these texts too.
+    let wait_for_verdict = |p: &Pty, text: &str| p.wait_until(text, |s| verdict(s).contains(text));
+    let screen = wait_for_verdict(&p, "▲ DEGRADED");
     assert!(screen.contains("next: HEALTHY"), "{screen}");
     p.keys("]");
-    p.wait("● HEALTHY");
+    wait_for_verdict(&p, "● HEALTHY");
     p.keys("[");
-    p.wait("▲ DEGRADED  ");
+    wait_for_verdict(&p, "▲ DEGRADED");
     p.keys("d");
     p.wait("not available in a replay");
     p.keys("4:");

@@ -8,6 +8,7 @@ use rustix::process::Signal;
 
 use crate::common::process::send;
 use crate::common::pty::Pty;
+use crate::common::screen::{HELP, shows};
 
 /// Starts itself in a pseudo terminal, where it panics twice: in a background thread and in the drawing thread.
 #[test]
@@ -62,9 +63,9 @@ fn host_that_drops_packets_is_shown_with_reason_and_next_step() {
     let screen = p.wait("CONNECTING");
     assert!(screen.contains(&format!("waiting for {address}")), "{screen}");
     p.keys("?");
-    p.wait("Keys (");
+    p.wait(HELP);
     p.keys("\x1b");
-    p.wait_until("the reason", |s| s.contains("UNREACHABLE") && s.contains("no response to a TCP connect"));
+    p.wait_until("the reason", |s| s.contains("UNREACHABLE") && shows(s, "no response to a TCP connect"));
     p.keys("q");
     assert!(p.exit().success());
     assert!(p.is_restored());
@@ -103,7 +104,7 @@ fn unblocked_terminal_shows_the_newest_frame() {
     p.block_output();
     p.keys("4");
     p.resume_reading();
-    p.wait("LOG   warnings and events");
+    p.wait("Log  warnings and events");
     p.keys("q");
     assert!(p.exit().success() && p.is_restored());
 }
@@ -115,13 +116,13 @@ fn full_log_disk_does_not_change_the_screen() {
     let mut p = Pty::with_env(120, 40, &["--endpoints", "127.0.0.1:1", "--log-file", "/dev/full"], &env);
     p.wait("UNREACHABLE");
     p.keys("?");
-    let shown = p.wait("Keys (");
+    let shown = p.wait(HELP);
     assert!(
         !shown.contains("tracing") && !String::from_utf8_lossy(&p.bytes()).contains("[tracing"),
         "{shown}"
     );
     p.keys("\x1b");
-    p.wait_until("the closed help", |s| !s.contains("Keys ("));
+    p.wait_until("the closed help", |s| !s.contains(HELP));
     p.keys("q");
     p.exit();
     p.wait("lines are missing in the log file /dev/full");
@@ -169,9 +170,9 @@ fn dashboard_reacquires_the_terminal_after_sigstop() {
     send(p.pid(), Signal::CONT);
     p.wait_for("etcdtop to use the terminal again", || p.is_acquired().then_some(()));
     p.keys("?");
-    p.wait("Keys (");
+    p.wait(HELP);
     p.keys("\x1b");
-    p.wait_until("the closed help", |s| !s.contains("Keys ("));
+    p.wait_until("the closed help", |s| !s.contains(HELP));
     p.keys("q");
     assert!(p.exit().success() && p.is_restored());
 }
@@ -187,7 +188,7 @@ fn resized_terminal_is_redrawn() {
     p.resize(39, 11);
     p.wait("39x11: needs 40x12; q quits");
     p.resize(200, 60);
-    p.wait("ALARMS");
+    p.wait("Alarms");
     p.keys("q");
     assert!(p.exit().success());
 }
@@ -224,9 +225,9 @@ fn each_change_is_one_synchronized_frame() {
     let before = p.bytes();
     // Each key that changes the screen causes one complete frame.
     p.keys("?");
-    p.wait("Keys (");
+    p.wait(HELP);
     p.keys("\x1b");
-    p.wait_until("the closed help", |s| !s.contains("Keys ("));
+    p.wait_until("the closed help", |s| !s.contains(HELP));
     let after = p.bytes();
     assert_eq!(frames(&after), ends(&after), "a frame is not closed");
     assert_eq!(frames(&after) - frames(&before), 2, "frames for two changes");

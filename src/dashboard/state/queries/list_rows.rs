@@ -23,7 +23,7 @@ use crate::snapshot::SavedSnapshot;
 
 /// The Overview has a row for this many members at 80x24.
 /// With more, the leader and members with a problem come first.
-pub const ALWAYS_VISIBLE_MEMBERS: usize = 5;
+const ALWAYS_VISIBLE_MEMBERS: usize = 5;
 
 pub trait ListRow {
     fn key(&self) -> Option<RowKey>;

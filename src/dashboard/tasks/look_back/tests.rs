@@ -315,7 +315,7 @@ fn evidence_stays_at_the_current_time_and_its_chart_includes_the_start() {
     d.poll(300, &healthy(3));
     d.poll(1_200, &hung());
     d.press("3 f");
-    assert!(d.row_with("─█").is_some());
+    assert!(d.row_with("╍▇").is_some());
     assert_eq!((d.state.screen, d.shown()), (Screen::Log, 1_500));
     assert_eq!(d.state.members().position, 1);
     d.press("esc");
@@ -338,16 +338,21 @@ fn evidence_stays_at_the_current_time_and_its_chart_includes_the_start() {
 #[test]
 fn click_on_a_chart_shows_that_time_with_a_cursor_and_the_later_values() {
     let mut d = after_incident();
-    let (y, line) = d.row_with("─█").unwrap();
-    let x = line.iter().position(|c| *c == '█').unwrap() + 3;
-    d.send(Message::Click(x.try_into().unwrap(), y));
-    assert_eq!(d.shown(), 335);
-    let (y, with_cursor) = d.row_with("─█").unwrap();
-    assert_eq!(with_cursor, line);
-    assert_eq!(d.row_with("─│─").unwrap().1[x], '│');
+    let (_, strip) = d.row_with("╍▇").unwrap();
+    let (title_row, _) = d.row_with("╭ Writes").unwrap();
+    // The chart starts in column 9, and a column has 12 s.
+    d.send(Message::Click(9 + 28, title_row + 1));
+    let shown = d.shown();
+    assert!((330..=350).contains(&shown), "{shown}");
+    assert!(d.row_with("at the cursor").is_some());
+    let past = |row: &[char]| row.iter().filter(|c| "╍▇".contains(**c)).collect::<String>();
+    assert_eq!(past(&d.row_with("╍▇").unwrap().1), past(&strip));
+    assert_eq!(d.row_with("│     10│").unwrap().1[9 + 28], '│');
     // There is no data at the left end.
-    d.send(Message::Click(12, y));
-    assert_eq!(d.shown(), 335);
+    d.press("z");
+    assert!(d.row_with("LAST 10 MIN").is_none());
+    d.send(Message::Click(9, title_row + 1));
+    assert_eq!(d.shown(), shown);
     assert!(d.row_with("only times after 08:00:05").is_some());
 }
 

@@ -80,7 +80,10 @@ fn finding_lines(state: &State, finding: &Finding, columns: u16) -> Vec<StyledLi
         None => hang(marked(mark, ""), styled(render(state, &finding.line()), mark.style()), columns),
     };
     lines.extend(labelled("found", finding.observations.iter().map(|line| render(state, line)), columns));
-    lines.extend(format_copies(finding.next.copies(), true).into_iter().flat_map(|row| wrap(row, columns)));
+    for row in format_copies(finding.next.copies(), true).into_iter().map(StyledLine::from) {
+        // Wrapping would remove the spaces before a column.
+        lines.extend(if width(&row) <= columns { vec![row] } else { wrap(row, columns) });
+    }
     let (next, key) = current_steps(state, finding);
     let flags = connection(state);
     for (number, step) in (1..).zip(next.steps()) {

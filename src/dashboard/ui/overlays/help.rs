@@ -47,7 +47,6 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface, scroll: u16) {
         let both = left.into_iter().zip_longest(lines(state, &[Change, Display, Program], half));
         both.map(|pair| pair.or_default()).map(|(left, right)| spans![pad(left, half + 2), right]).collect()
     } else {
-        // The tab bar already shows the keys of the screens.
         lines(state, &[Change, Screens, Move, Display, Lab, Program, Replay], columns)
     };
     let title = spans!["Keys  ", muted("a muted key says why when you press it")];

@@ -12,7 +12,7 @@ use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::panes::recovery_plan;
 use crate::dashboard::ui::style::{KEY, LEADER, Mark, PLAIN, WARNING};
 use crate::dashboard::ui::surface::Surface;
-use crate::dashboard::ui::text::keys::{hints, input_line};
+use crate::dashboard::ui::text::keys::{arrows, hints, input_line};
 use crate::dashboard::ui::text::lines::{
     StyledLine, align, fit_middle, hang, marked, muted, pad, spans, styled, width, wrap,
 };
@@ -40,7 +40,7 @@ const NAME: usize = 4;
 const KEYS: usize = 5;
 
 /// Draws the dialog as high as its contents.
-/// On a small terminal empty rows give way first, then the details of warnings, then steps, and then checks.
+/// On a small terminal it leaves out empty rows first, then the details of warnings, then steps, and then checks.
 pub fn draw(state: &State, body: Rect, surface: &mut Surface, dialog: &PlanDialog) {
     let columns = dialog_columns(body);
     let mut parts: [Vec<StyledLine>; 6] = Default::default();
@@ -48,9 +48,11 @@ pub fn draw(state: &State, body: Rect, surface: &mut Surface, dialog: &PlanDialo
         effect(state, dialog).iter().flat_map(|text| wrap(render(state, text), columns)).collect();
     parts[OPTIONS] = option_rows(state, dialog, columns);
     parts[NAME].extend(
-        dialog.needs_name().then(|| name_prompt(&dialog.confirmation, dialog.focus == PlanField::Name)),
+        dialog
+            .needs_name()
+            .then(|| name_prompt(&dialog.confirmation, dialog.focus == PlanField::Name, columns)),
     );
-    parts[KEYS] = vec![keys(dialog)];
+    parts[KEYS] = vec![keys(state, dialog)];
     let mut next_steps = Vec::new();
     // An empty field is no mistake of the user, so the plan appears when the form is filled in.
     if dialog.empty_field().is_none() {
@@ -196,7 +198,7 @@ fn marked_rows(mark: Mark, text: StyledLine, columns: u16) -> Vec<StyledLine> {
 }
 
 /// Returns the keys that do something now.
-fn keys(dialog: &PlanDialog) -> StyledLine {
+fn keys(state: &State, dialog: &PlanDialog) -> StyledLine {
     let verb = match dialog.request {
         _ if dialog.empty_field().is_some() => Some("next field"),
         _ if !dialog.can_start() => None,
@@ -208,13 +210,15 @@ fn keys(dialog: &PlanDialog) -> StyledLine {
         _ => Some("start"),
     };
     let change = match dialog.focus {
-        PlanField::Keep | PlanField::Source | PlanField::Verify | PlanField::MoveLeader => Some("←→"),
+        PlanField::Keep | PlanField::Source | PlanField::Verify | PlanField::MoveLeader => {
+            Some(arrows(state, "←→"))
+        }
         PlanField::SnapshotFirst => Some("space"),
         _ => None,
     };
     let keys = [
         verb.map(|verb| ("enter", verb)),
-        (dialog.fields().len() > 1).then_some(("↑↓", "options")),
+        (dialog.fields().len() > 1).then_some((arrows(state, "↑↓"), "options")),
         change.map(|key| (key, "change")),
         Some(("f1", "details")),
         Some(("esc", "cancel")),
@@ -229,17 +233,15 @@ fn step_rows(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine
     let mut rows = match plan.request {
         _ if has_member_rows(plan) => member_rows(state, dialog, columns),
         PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. } => {
-            align(recovery_plan::steps(&dialog.evidence.view, plan))
+            fit_titles(recovery_plan::steps(&dialog.evidence.view, plan), columns)
         }
         // The sentence about the effect already describes the steps.
         PlanRequest::Compact(_) | PlanRequest::Snapshot { .. } | PlanRequest::Delete(_) => Vec::new(),
         _ => {
-            let notes = plan.steps.iter().map(|step| muted(step.note.as_ref())).collect_vec();
-            let room = columns.saturating_sub(notes.iter().map(width).max().unwrap_or(0) + 5);
-            let steps = (1..).zip(&plan.steps).zip(notes);
-            align(steps.map(|((number, step), note)| {
-                [muted(format!("{number}")), fit_middle(render(state, &step.title), room), note]
-            }))
+            let steps = (1..).zip(&plan.steps).map(|(number, step)| {
+                [muted(format!("{number}")), render(state, &step.title), muted(step.note.as_ref())]
+            });
+            fit_titles(steps.collect(), columns)
         }
     };
     for text in &plan.skipped {
@@ -251,6 +253,13 @@ fn step_rows(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine
         rows.extend(wrap(line, columns));
     }
     rows
+}
+
+/// Aligns the number, the title and the result of each step. It cuts only the titles.
+fn fit_titles(steps: Vec<[StyledLine; 3]>, columns: u16) -> Vec<StyledLine> {
+    let widest = |column: usize| steps.iter().map(|step| width(&step[column])).max().unwrap_or(0);
+    let room = columns.saturating_sub(widest(0) + widest(2) + 4);
+    align(steps.into_iter().map(|[number, title, result]| [number, fit_middle(title, room), result]))
 }
 
 fn has_member_rows(plan: &Plan) -> bool {

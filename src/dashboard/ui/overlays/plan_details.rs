@@ -14,6 +14,7 @@ use crate::dashboard::ui::text::lines::{
     StyledLine, hang, marked, muted, sections, spans, styled, wrapped_rows,
 };
 use crate::dashboard::ui::text::names::render;
+use crate::model::sentence;
 use crate::model::text::printable;
 use crate::model::units::age;
 use crate::ops::plan::conditions::Refusal;
@@ -33,7 +34,7 @@ pub fn lines(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine
         let reason = if result == CheckResult::Warn { plan.confirm_reason.as_ref() } else { None };
         let messages = plan.checks.iter().filter(|c| c.result == result).map(PreflightCheck::message);
         for message in reason.map(Refusal::from).into_iter().chain(messages) {
-            let text = styled(message.first_line().to_string(), mark.style());
+            let text = styled(render(state, &sentence!("{}", message.first_line())), mark.style());
             checks.extend(hang(spans!["  ", marked(mark, "")], text, columns));
             checks.extend(message.step_rows().iter().flat_map(|step| wrap_step(step, columns)));
         }

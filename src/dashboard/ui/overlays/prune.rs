@@ -9,7 +9,7 @@ use crate::dashboard::state::observation::snapshot_directory::name_of;
 use crate::dashboard::state::overlay::prune::{KINDS, PruneDialog, PruneField};
 use crate::dashboard::ui::style::{Mark, WARNING};
 use crate::dashboard::ui::surface::Surface;
-use crate::dashboard::ui::text::keys::{hints, input_line};
+use crate::dashboard::ui::text::keys::{arrows, hints, input_line};
 use crate::dashboard::ui::text::lines::{fit_middle, join, marked, muted, pad, spans, styled, to_u16, width};
 use crate::model::units::{age, time_between};
 
@@ -27,9 +27,14 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface, prune: &PruneDialo
         format!("  Removes {removed} of {count} ({bytes}), after verifying the newest one.").into(),
         match prune.disabled_reason() {
             Some(reason) => styled(format!("  {reason}"), WARNING),
-            None => name_prompt(&prune.confirmation, prune.focus == PruneField::Name),
+            None => name_prompt(&prune.confirmation, prune.focus == PruneField::Name, area.width - 6),
         },
-        hints([("enter", "remove"), ("↑↓", "options"), ("pgdn pgup", "scroll"), ("esc", "cancel")]),
+        hints([
+            ("enter", "remove"),
+            (arrows(state, "↑↓"), "options"),
+            ("pgdn pgup", "scroll"),
+            ("esc", "cancel"),
+        ]),
     ];
     let cluster = state.session.cluster_name(state.shown.view.cluster_id);
     let title = format!("Remove old snapshots of {cluster} from {}", state.session.snapshot_path.display());
@@ -43,7 +48,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface, prune: &PruneDialo
         };
         let values =
             format!("  {:10} {:>9}  ", age(time_between(saved.taken_at, prune.at)), saved.size.to_string());
-        let start = spans![pad(decision, if list.width < 90 { 24 } else { 40 }), values];
+        let start = spans![pad(decision, if list.width < 90 { 25 } else { 40 }), values];
         spans![start.clone(), fit_middle(name_of(&saved.path), list.width.saturating_sub(width(&start)))]
     });
     surface.page(list, lines.collect(), prune.scroll);

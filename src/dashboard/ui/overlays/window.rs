@@ -8,7 +8,7 @@ use crate::dashboard::state::overlay::confirmation::Confirmation;
 use crate::dashboard::ui::style::{CURSOR, SELECTED};
 use crate::dashboard::ui::surface::Surface;
 use crate::dashboard::ui::text::keys::{hint, input_line, key, scroll_hint};
-use crate::dashboard::ui::text::lines::{IntoLine, StyledLine, fit, join, spans, to_u16};
+use crate::dashboard::ui::text::lines::{IntoLine, StyledLine, fit, fit_middle, join, spans, to_u16, width};
 
 const DIALOG_WIDTH: u16 = 78;
 
@@ -66,7 +66,7 @@ impl Menu {
         let list = List::new(self.entries.into_iter().map(|line| fit(line, area.width)))
             .highlight_symbol(key(CURSOR))
             .highlight_spacing(HighlightSpacing::Always)
-            .highlight_style(SELECTED);
+            .highlight_style(SELECTED.underlined());
         let mut position = ListState::default().with_selected(Some(self.chosen));
         list.render(Rect { x: area.x - 1, width: area.width + 2, ..area }, surface.buffer, &mut position);
         surface.scroll_bar(area, position.offset(), count);
@@ -77,9 +77,10 @@ pub fn field_mark(is_selected: bool) -> StyledLine {
     spans![key(if is_selected { CURSOR } else { " " }), " "]
 }
 
-pub fn name_prompt(confirmation: &Confirmation, is_selected: bool) -> StyledLine {
+pub fn name_prompt(confirmation: &Confirmation, is_selected: bool, columns: u16) -> StyledLine {
     let name = key(&confirmation.name);
-    // The row has space for the longest name twice, but not for all words.
-    let end = if name.width() <= 24 { " and press enter: " } else { ": " };
-    spans![field_mark(is_selected), "Type ", name, end, input_line(&confirmation.typed, is_selected)]
+    // The name must fit twice.
+    let end = if 2 * width(&name) + 26 <= columns { " and press enter: " } else { ": " };
+    let typed = input_line(&confirmation.typed, is_selected);
+    fit_middle(spans![field_mark(is_selected), "Type ", name, end, typed], columns)
 }

@@ -11,7 +11,7 @@ use crate::dashboard::state::State;
 use crate::dashboard::state::queries::operation_progress::OperationProgress;
 use crate::dashboard::ui::style::NEUTRAL;
 use crate::dashboard::ui::surface::{Surface, text_columns, title};
-use crate::dashboard::ui::text::lines::{StyledLine, first_fitting, muted, spans, styled};
+use crate::dashboard::ui::text::lines::{StyledLine, muted, spans, styled, width};
 use crate::dashboard::ui::text::names::{member_style, name_of};
 use crate::dashboard::ui::text::values::{find_signal, highest, judged, per_second, value};
 use crate::dashboard::ui::theme::can_tell_lines_apart;
@@ -48,21 +48,23 @@ fn of_members<'a>(
     }
     let mut lines =
         ids.into_iter().map(|id| (id, values(id))).filter(|(_, v)| peak(v).is_some()).collect_vec();
-    lines.sort_by(|a, b| peak(&a.1).partial_cmp(&peak(&b.1)).unwrap_or(std::cmp::Ordering::Equal));
+    // An old peak must not hide a current problem.
+    let rank = |values: &Values| peak(axis.current(values)).unwrap_or_default();
+    lines.sort_by(|a, b| rank(&a.1).total_cmp(&rank(&b.1)));
     if !can_tell_lines_apart(state.display.style) {
         lines.drain(..lines.len().saturating_sub(1));
     }
-    let mut captions = vec![spans!["no values"]];
-    if let Some((id, values)) = lines.last() {
-        let name = match axis.history.past.as_ref().and_then(|past| past.name_of(*id)) {
-            Some(name) if state.shown.view.member(*id).is_none() => {
-                state.shown.view.label_of_name(name).into()
-            }
-            _ => name_of(state, *id),
-        };
-        let max = unit.format(peak(values).unwrap_or_default());
-        captions = vec![spans![format!("max {max} on "), name.clone()], name];
-    }
+    let name = |id| match axis.history.past.as_ref().and_then(|past| past.name_of(id)) {
+        Some(name) if state.shown.view.member(id).is_none() => state.shown.view.label_of_name(name).into(),
+        _ => name_of(state, id),
+    };
+    let peaks = lines.iter().filter_map(|(id, values)| Some((*id, peak(values)?)));
+    let captions = match peaks.max_by(|a, b| a.1.total_cmp(&b.1)).zip(lines.last()) {
+        Some(((id, max), (worst, _))) => {
+            vec![spans![format!("max {} on ", unit.format(max)), name(id)], name(*worst)]
+        }
+        None => vec![spans!["no values"]],
+    };
     let series = lines.into_iter().map(|(id, values)| Series {
         values,
         style: member_style(state, Some(id)),
@@ -78,12 +80,22 @@ fn chart_title(axis: &TimeAxis, area: Rect, name: &str, mut now: StyledLine) -> 
     }
     let short = title(name, now);
     let long = spans![short.clone(), axis.cursor_column().map(|_| muted(" at the cursor"))];
-    Some(first_fitting([long], text_columns(area))).filter(|line| line.width() > 0).unwrap_or(short)
+    if width(&long) <= text_columns(area) { long } else { short }
 }
 
+fn capitalized(mut text: String) -> String {
+    if let Some(first) = text.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    text
+}
+
+/// Returns the warning limit, or else etcd's recommendation. Its name has the mark of a value above it.
 fn limit_of(signal: &Signal) -> Option<(f64, String)> {
-    let limit = [signal.limits.warning, signal.limits.note].into_iter().find(|limit| limit.is_finite())?;
-    (limit > 0.0).then(|| (limit, tick_label(limit, signal.unit)))
+    let limits = [(signal.limits.warning, "▲"), (signal.limits.note, "•")];
+    let (limit, mark) = limits.into_iter().find(|(limit, _)| limit.is_finite())?;
+    let per = if matches!(signal.unit, Unit::PerSecond | Unit::BytesPerSecond) { "/s" } else { "" };
+    (limit > 0.0).then(|| (limit, format!("{}{per} {mark}", tick_label(limit, signal.unit))))
 }
 
 pub fn draw_signal(state: &State, area: Rect, surface: &mut Surface, signal: &Signal) {
@@ -91,7 +103,7 @@ pub fn draw_signal(state: &State, area: Rect, surface: &mut Surface, signal: &Si
         names::WRITES => return draw_writes(state, area, surface, None),
         names::FSYNC => "WAL fsync p99".into(),
         names::CPU => "CPU".into(),
-        _ => signal.title(),
+        _ => capitalized(signal.title()),
     };
     let axis = axis_of(state, area);
     let step = if signal.name == names::ROUND_TRIP { ROUND_TRIP_MAX_AGE } else { SCRAPE_INTERVAL };
@@ -108,8 +120,9 @@ pub fn draw_writes(state: &State, area: Rect, surface: &mut Surface, start: Opti
     let axis = axis_of(state, area);
     let values = axis.values(WHOLE_CLUSTER, names::WRITES, Duration::ZERO);
     let now = match start {
-        Some(_) => newest(&values),
-        None => state.shown.history().write_rate().filter(|_| state.shown.verdict.kind.is_writable()),
+        _ if !state.shown.verdict.kind.is_writable() => None,
+        Some(_) => newest(axis.current(&values)),
+        None => state.shown.history().write_rate(),
     };
     let now = now.zip(find_signal(names::WRITES)).map(|(rate, of)| judged(of, rate, per_second(rate) + "/s"));
     let caption = match start.and_then(|start| rate_before(&axis, start)) {
@@ -145,8 +158,13 @@ pub fn draw_db_size(
 ) {
     let axis = axis_of(state, area);
     let max_age = state.shown.interval.max(Duration::from_secs(1)) * 3;
-    let mut chart = of_members(state, axis, Unit::Bytes, |id| axis.values(id, names::DB_SIZE, max_age));
+    let only = shown.and_then(|m| m.id).filter(|_| !can_tell_lines_apart(state.display.style));
+    let mut chart = of_members(state, axis, Unit::Bytes, |id| match only {
+        Some(only) if only != id => Values::new(),
+        _ => axis.values(id, names::DB_SIZE, max_age),
+    });
     if let Some(id) = shown.and_then(|m| m.id) {
+        chart.captions = vec![spans!["now on ", name_of(state, id)], name_of(state, id)];
         let values = axis.values(id, names::IN_USE, max_age);
         chart.series.insert(0, Series { values, style: NEUTRAL, graph: GraphType::Line });
     }
@@ -184,7 +202,7 @@ pub fn draw_latency_of_others(
         let periods = periods.filter(|period| period.from >= progress.started_at && !is_stalled(period));
         axis.highest(periods, state.shown.interval * 2)
     });
-    let now = chart.series.iter().filter_map(|series| newest(&series.values)).reduce(f64::max);
+    let now = chart.series.iter().filter_map(|series| newest(axis.current(&series.values))).reduce(f64::max);
     let now = now.map_or_else(|| value(None::<&str>), |now| judged(signal, now, signal.unit.format(now)));
     let name = if area.width < 50 { "Latency of the others" } else { "Latency of the other members" };
     let title = chart_title(&axis, area, name, now);

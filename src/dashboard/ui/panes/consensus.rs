@@ -9,7 +9,7 @@ use crate::dashboard::ui::style::Mark;
 use crate::dashboard::ui::surface::Surface;
 use crate::dashboard::ui::text::keys::action_hint;
 use crate::dashboard::ui::text::lines::{
-    StyledLine, bold, first_fitting, fit_middle, join, marked, muted, spans, styled, wrap_to,
+    StyledLine, bold, first_fitting, fit_middle, join, marked, muted, spans, styled, wrap,
 };
 use crate::dashboard::ui::text::names::{name_of, render, shown_state};
 use crate::dashboard::ui::text::values::{count, value};
@@ -62,10 +62,14 @@ pub fn draw_alarms(state: &State, area: Rect, surface: &mut Surface) {
         let text = if is_current && view.outage().is_none() && !view.is_from_prometheus {
             marked(Mark::Done, "none")
         } else {
-            let short = if is_current { "none reported" } else { "unknown" };
-            muted(first_fitting([view.describe_no_alarms(), short], inner.width * inner.height / 2 + 6))
+            muted(view.describe_no_alarms())
         };
-        return surface.lines(inner, wrap_to(text, inner.width, inner.height));
+        let mut lines = wrap(text, inner.width);
+        if lines.len() > inner.height.into() {
+            let has_all = !view.is_from_prometheus || view.members.iter().all(|m| m.state.is_responding());
+            lines = vec![muted(if is_current && has_all { "none reported" } else { "unknown" })];
+        }
+        return surface.lines(inner, lines);
     }
     match usize::from(inner.height) / raised.len() {
         0 => surface.line(inner, join(raised.iter().map(|kind| marked(Mark::Critical, kind.as_str())), " ")),
@@ -89,6 +93,8 @@ fn alarm(state: &State, kind: AlarmKind, columns: u16) -> [StyledLine; 4] {
     let key = finding.and_then(|f| action(action_of(&f.next)?)).map(|a| action_hint(state, a.id, a.footer));
     // etcd does not store when an alarm was raised.
     let since = finding.and_then(|f| state.shown.findings_since.get(&f.key));
-    let time = since.map(|since| format!("seen for {}", age(state.shown.time_since(*since))));
+    let time = since
+        .filter(|_| view.has_responses())
+        .map(|since| format!("seen for {}", age(state.shown.time_since(*since))));
     [marked(Mark::Critical, kind.as_str()), members, spans![key], muted(time)]
 }

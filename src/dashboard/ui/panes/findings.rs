@@ -4,13 +4,13 @@ use itertools::Itertools;
 use jiff::Timestamp;
 use ratatui::layout::Rect;
 
-use super::worst_finding::{explained_finding, is_being_repaired};
+use super::worst_finding::explained_finding;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::style::{MUTED, Mark, PLAIN};
 use crate::dashboard::ui::surface::Surface;
 use crate::dashboard::ui::text::keys::hint;
 use crate::dashboard::ui::text::lines::{
-    StyledLine, bold, hang, hang_to, marked, muted, spans, styled, to_u16, width,
+    StyledLine, bold, hang_to, marked, muted, spans, styled, to_u16, width,
 };
 use crate::dashboard::ui::text::names::{fit_sentence, render};
 use crate::dashboard::ui::text::values::count;
@@ -22,8 +22,7 @@ use crate::model::{Part, Sentence, Severity};
 /// Returns the findings that can get a row, in their order: lasting ones first.
 fn listed(state: &State) -> Vec<&Finding> {
     let mut findings = Vec::from_iter(&state.shown.findings);
-    findings
-        .retain(|f| !f.can_wait && (f.is_problem() || !f.is_alternative()) && !is_being_repaired(state, f));
+    findings.retain(|f| !f.can_wait && (f.is_problem() || !f.is_alternative()));
     if state.shown.view.outage().is_some() {
         // No space can be reclaimed now. Other problems may be a cause of the outage.
         findings.retain(|f| {
@@ -57,7 +56,7 @@ fn when(state: &State, finding: &Finding) -> Option<String> {
     })
 }
 
-/// Returns a finding in at most `rows`. Its time gives way first, then its details.
+/// Returns a finding in at most `rows`. It leaves out the time first, and then the details.
 fn finding_lines(state: &State, finding: &Finding, columns: u16, rows: u16) -> Vec<StyledLine> {
     let (mark, style) = match finding.life.stage {
         LifeStage::Ended => (Mark::Done, MUTED),
@@ -68,14 +67,23 @@ fn finding_lines(state: &State, finding: &Finding, columns: u16, rows: u16) -> V
     if let Some(group) = group.filter(|group| group.members.len() > 1 && width(&place) > columns / 2) {
         place = format!(" on {}", count(group.members.len(), "member")).into();
     }
-    let time = when(state, finding).map(|time| muted(format!("  {time}")));
-    let whole =
-        hang(marked(mark, ""), styled(spans![render(state, &text), place.clone(), time], style), columns);
-    if whole.len() <= rows.into() {
-        return whole;
+    let wrapped =
+        |text, rows| hang_to(marked(mark, ""), styled(spans![text, place.clone()], style), columns, rows);
+    let mut lines = wrapped(render(state, &text), u16::MAX);
+    if lines.len() > rows.into() {
+        let room = columns.saturating_sub(2).saturating_mul(rows).saturating_sub(width(&place));
+        let short = render(state, &text.shorten(room.into()));
+        // The start of a long reason says more than an empty row.
+        let is_row_free = group.is_none() && width(&short) + columns <= room + 2;
+        return wrapped(if is_row_free { render(state, &text) } else { short }, rows);
     }
-    let room = columns.saturating_sub(2).saturating_mul(rows).saturating_sub(width(&place)).max(columns / 2);
-    hang_to(marked(mark, ""), styled(spans![fit_sentence(state, &text, room), place], style), columns, rows)
+    let time = muted(when(state, finding).map(|time| format!("  {time}")));
+    match lines.last_mut().filter(|last| width(last) + width(&time) <= columns) {
+        Some(last) => last.spans.extend(time.spans),
+        None => lines.push(time),
+    }
+    lines.truncate(rows.into());
+    lines
 }
 
 pub fn draw_findings(state: &State, area: Rect, surface: &mut Surface) {
@@ -114,7 +122,7 @@ pub fn timed_lines(
     let mut lines = Vec::new();
     for (at, mark, text) in events.take(area.height.into()) {
         let label = spans![muted(state.format_event_time(at)), " ", marked(mark, "")];
-        let rows = area.height.saturating_sub(to_u16(lines.len())).min(3);
+        let rows = area.height.saturating_sub(to_u16(lines.len())).min(2);
         let room = area.width.saturating_sub(width(&label)).saturating_mul(rows);
         lines.extend(hang_to(label, fit_sentence(state, &text, room), area.width, rows));
     }

@@ -10,18 +10,19 @@ use super::operation::summary;
 use super::worst_finding::{self, explained_finding};
 use crate::dashboard::state::queries::watched_run::WatchedRun;
 use crate::dashboard::state::update::AGE_STEP;
-use crate::dashboard::state::{DashboardMode, State};
+use crate::dashboard::state::{DashboardMode, Screen, State};
 use crate::dashboard::ui::style::{BADGE, Mark};
 use crate::dashboard::ui::surface::Surface;
 use crate::dashboard::ui::text::lines::{
-    StyledLine, bold, first_fitting, fit_middle, hang_to, join, join_fitting, marked, muted, spans, styled,
-    to_u16, width,
+    StyledLine, bold, first_fitting, fit_middle, hang_to, join, join_fitting, marked, muted, pad, spans,
+    styled, to_u16, width,
 };
-use crate::dashboard::ui::text::names::{name_of, render, shown_state};
+use crate::dashboard::ui::text::names::{fit_sentence, name_of, render, shown_state};
 use crate::dashboard::ui::text::values::{per_second, quota_share};
+use crate::diagnose::FindingKind;
 use crate::model::cluster::verdict::tolerated_failures_text;
 use crate::model::units::{age, time_between};
-use crate::model::{MemberState, VerdictKind};
+use crate::model::{MemberState, Severity, VerdictKind};
 use crate::ops::journal::operation::Operation;
 use crate::ops::last_snapshot;
 
@@ -75,6 +76,16 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     } else {
         surface.lines(rest, cluster_lines(state, rest.width));
     }
+    // Only the Overview has a pane for a finding that starts during an operation.
+    if state.screen != Screen::Overview
+        && operations.running().is_some_and(|operation| !operation.plan.request.is_member_operation())
+        && let Some(finding) = worst_finding::worst_problem(state)
+            .filter(|f| f.severity == Severity::Critical && !matches!(f.kind, FindingKind::Alarm(_)))
+    {
+        let last = rest.rows().next_back().unwrap_or_default();
+        let text = fit_sentence(state, &finding.line(), last.width.saturating_sub(2));
+        surface.line(last, pad(marked(finding.severity, text), last.width));
+    }
 }
 
 fn verdict_line(state: &State, columns: u16) -> StyledLine {
@@ -83,7 +94,7 @@ fn verdict_line(state: &State, columns: u16) -> StyledLine {
     let style = if mark == Mark::Waiting { BADGE } else { mark.style().patch(BADGE) };
     let badge = styled(format!(" {} {} ", mark.symbol(), verdict.headline), style);
     let notes = verdict_notes(state);
-    let taken = to_u16(12 + badge.width() + notes.last().map_or(0, String::len));
+    let taken = to_u16("etcdtop ".len() + 4 + badge.width() + notes.last().map_or(0, String::len));
     // A view from Prometheus has no cluster id.
     let polled = if state.shown.view.is_from_prometheus { state.newest() } else { &state.shown };
     // Contexts of a kubeconfig are long, and often differ only at their ends.
@@ -181,15 +192,13 @@ fn cluster_lines(state: &State, columns: u16) -> Vec<StyledLine> {
         ];
         lines.push(join_fitting(values, "   ", columns));
     }
-    let sources =
-        [Some(source(state).to_owned()), describe_last_snapshot(state), Some(state.session.origin.clone())];
+    let sources = [
+        view.is_from_prometheus.then(|| FROM_PROMETHEUS.into()),
+        describe_last_snapshot(state),
+        Some(state.session.origin.clone()),
+    ];
     lines.push(muted(join_fitting(sources, "   ", columns)));
     lines
-}
-
-/// Returns where the values come from. It is empty if the name of a context says that.
-pub fn source(state: &State) -> &str {
-    if state.shown.view.is_from_prometheus { FROM_PROMETHEUS } else { &state.session.endpoints }
 }
 
 /// Returns a text such as `last snapshot: 6 h ago, verified`. The result is `None` if unknown.

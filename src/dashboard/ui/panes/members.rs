@@ -9,7 +9,7 @@ use crate::dashboard::state::State;
 use crate::dashboard::state::list::SortColumn;
 use crate::dashboard::state::queries::operation_progress::shown_defragmentations;
 use crate::dashboard::ui::style::{BADGE, LEADER, Mark, OK, PLAIN, SELECTED, UNKNOWN};
-use crate::dashboard::ui::text::lines::{StyledLine, bold, marked, muted, spans, styled};
+use crate::dashboard::ui::text::lines::{StyledLine, bold, marked, muted, spans, styled, width};
 use crate::dashboard::ui::text::names::{is_defragmenting, member_style, name, names_width, shown_state};
 use crate::dashboard::ui::text::values::{member_value, value, warn_if};
 use crate::dashboard::ui::widgets::grid::MEDIUM;
@@ -26,7 +26,7 @@ use crate::model::{MemberState, MemberStatus, MemberView, Role};
 pub type MemberColumn<'a> = Column<'a, MemberView>;
 
 /// The usual states fit into this width, so they move no other column.
-const STATE_WIDTH: usize = 15;
+const STATE_WIDTH: u16 = 15;
 
 pub fn table<'a>(
     state: &'a State,
@@ -40,18 +40,17 @@ pub fn table<'a>(
 }
 
 /// Returns the columns of the Members pane.
-pub fn columns(state: &State, width: u16) -> Vec<MemberColumn<'_>> {
+pub fn columns(state: &State, pane_width: u16) -> Vec<MemberColumn<'_>> {
     let signal = |title: &str, rank, signal: &'static str| {
-        Column::right(format!("{title:>7}  "), rank, move |m| {
-            member_value(&state.shown.readings, m, signal, Aggregate::Now)
-        })
+        let cell = move |m: &MemberView| member_value(&state.shown.readings, m, signal, Aggregate::Now);
+        Column::right(title, rank, cell).at_least(9)
     };
     let ping =
         |m: &MemberView| warn_if(m.state == MemberState::Slow, value(state.shown.ping(m).map(latency)));
     let revision =
         |m: &MemberView| value(m.status.as_ref().and_then(MemberStatus::known_revision).map(format_revision));
     let mut columns = vec![
-        if width < MEDIUM { name_with_role(state) } else { name_column(state, "NAME") },
+        if pane_width < MEDIUM { name_with_role(state) } else { name_column(state, "NAME") },
         Column::left("  ROLE", 1, role),
         state_column(state, STATE_WIDTH),
         index_column(),
@@ -59,12 +58,12 @@ pub fn columns(state: &State, width: u16) -> Vec<MemberColumn<'_>> {
         signal("FSYNC", 2, names::FSYNC).sort_by(SortColumn::Fsync),
         signal("COMMIT", 4, names::COMMIT),
         signal("PEER RTT", 5, names::ROUND_TRIP),
-        Column::right("   PING", 3, ping).sort_by(SortColumn::Ping),
+        Column::right("PING", 3, ping).at_least(7).sort_by(SortColumn::Ping),
         Column::right("REVISION", 8, revision),
         Column::left("ENDPOINT", 7, |m: &MemberView| muted(value(m.endpoint.as_ref()))),
-        strip_column(state, width, 8..=width / 6),
+        strip_column(state, if pane_width < MEDIUM { 11 } else { pane_width / 6 }),
     ];
-    if width < MEDIUM {
+    if pane_width < MEDIUM {
         columns.remove(1);
     }
     if common_version(state).is_none() {
@@ -97,7 +96,7 @@ pub fn name_with_role(state: &State) -> MemberColumn<'_> {
             Role::Learner => muted(" learner"),
             _ => spans![""],
         };
-        spans![name(state, m, columns.saturating_sub(suffix)), role]
+        spans![name(state, m, columns.saturating_sub(width(&role))), role]
     };
     Column::sized("NAME", 0, 6 + suffix..=names_width(state) + suffix, cell).sort_by(SortColumn::Name)
 }
@@ -109,12 +108,12 @@ fn role(m: &MemberView) -> StyledLine {
     }
 }
 
-pub fn state_column(state: &State, min_width: usize) -> MemberColumn<'_> {
+pub fn state_column(state: &State, min_width: u16) -> MemberColumn<'_> {
     let cell = |m: &MemberView| match shown_state(state, m) {
         (Mark::Running, label) => styled(marked(Mark::Running, label), member_style(state, m.id)),
         (mark, label) => marked(mark, spans![label, problem_time(state, m)]),
     };
-    Column::left(format!("{:min_width$}", "STATE"), 0, cell).sort_by(SortColumn::State)
+    Column::left("STATE", 0, cell).at_least(min_width).sort_by(SortColumn::State)
 }
 
 /// Returns for how long a member has been unhealthy. `>` means that it already was when etcdtop started.
@@ -144,11 +143,7 @@ pub fn lag_column<'a>(rank: u8) -> MemberColumn<'a> {
 }
 
 /// The states of each member over time: a thick line as the leader, a thin one if healthy, blocks for a problem.
-pub fn strip_column(
-    state: &State,
-    pane_width: u16,
-    widths: std::ops::RangeInclusive<u16>,
-) -> MemberColumn<'_> {
+pub fn strip_column(state: &State, min_width: u16) -> MemberColumn<'_> {
     let progress = shown_defragmentations(state);
     let strip = move |m: &MemberView, columns| {
         let Some(id) = m.id else { return spans![""] };
@@ -172,6 +167,6 @@ pub fn strip_column(
         });
         cells.collect()
     };
-    let title = format!("{}{}", if pane_width < MEDIUM { "" } else { "LAST " }, span_title(state));
-    Column::sized(title, 0, widths, strip).grow_to(u16::MAX)
+    let title = format!("{}{}", if min_width < 8 { "" } else { "LAST " }, span_title(state));
+    Column::sized(title, 0, min_width..=min_width, strip).grow_to(u16::MAX)
 }

@@ -17,7 +17,9 @@ use crate::ops::journal::operation::Operation;
 
 /// Draws the steps, and beside them how to start a new member. In a narrow area, only one of them fits.
 pub fn draw_steps(state: &State, mut area: Rect, surface: &mut Surface, operation: &Operation) {
-    if instructions::pending(state).is_empty() {
+    let is_too_small =
+        || instructions::fitting(state, text_columns(area), area.height.saturating_sub(2)).len() < 2;
+    if instructions::pending(state).is_empty() || is_too_small() {
         return steps::draw(state, area, surface, operation);
     }
     if area.width >= MEDIUM {

@@ -1,9 +1,9 @@
 //! A column for each member, in a table of signals or calls.
 
 use crate::dashboard::state::State;
-use crate::dashboard::ui::style::{CURSOR, LEADER, Mark};
+use crate::dashboard::ui::style::{CRITICAL, CURSOR, LEADER, Mark};
 use crate::dashboard::ui::text::keys::key;
-use crate::dashboard::ui::text::lines::{StyledLine, marked, muted, spans};
+use crate::dashboard::ui::text::lines::{StyledLine, muted, spans, styled};
 use crate::dashboard::ui::text::names::{name, names_width};
 use crate::dashboard::ui::widgets::table::Column;
 use crate::model::{MemberView, Role};
@@ -27,12 +27,14 @@ pub fn member_columns<'a, R: 'a>(
     let columns = shown.map(|(position, m)| {
         let cursor = (all.has_selection && position == all.position).then(|| key(CURSOR));
         let mark = match m.role {
-            _ if m.state.has_failed() && !m.state.is_responding() => Some(marked(Mark::Critical, "")),
-            Role::Leader => Some(key(format!("{LEADER} "))),
+            _ if m.state.has_failed() && !m.state.is_responding() => {
+                Some(styled(format!(" {}", Mark::Critical.symbol()), CRITICAL))
+            }
+            Role::Leader => Some(key(format!(" {LEADER}"))),
             _ => None,
         };
         let style = if m.state.is_responding() { std::convert::identity } else { muted };
-        Column::right(spans![mark, cursor, name(state, m, 30)], 0, move |row| style(cell(row, m)))
+        Column::right(spans![cursor, name(state, m, 30), mark], 0, move |row| style(cell(row, m)))
             .cut_end(MIN_WIDTH)
     });
     (columns.collect(), (count < all.total).then(|| format!("+{} more", all.total - count).into()))

@@ -33,7 +33,7 @@ pub fn describe_fullest(state: &State) -> Option<StyledLine> {
 }
 
 /// All bars have one scale: the largest db of this run. So a defragmentation makes a bar shorter for good.
-pub fn bar_column(state: &State, widths: std::ops::RangeInclusive<u16>) -> MemberColumn<'_> {
+pub fn bar_column(state: &State, min_width: u16) -> MemberColumn<'_> {
     let progress = shown_defragmentations(state);
     let scale = state.shown.largest_db;
     let bar = move |m: &MemberView, columns| {
@@ -49,7 +49,7 @@ pub fn bar_column(state: &State, widths: std::ops::RangeInclusive<u16>) -> Membe
         let reclaimed = cells(before.unwrap_or(size).share_of(scale), columns).saturating_sub(width(&bar));
         spans![bar, repeat("╌", reclaimed, OK)]
     };
-    Column::sized("", 0, widths, bar).grow_to(u16::MAX)
+    Column::sized("", 0, min_width..=min_width, bar).grow_to(u16::MAX)
 }
 
 pub fn size_columns<'a>() -> [MemberColumn<'a>; 3] {
@@ -86,7 +86,8 @@ pub fn last_column(state: &State, rank: u8, columns: u16) -> MemberColumn<'_> {
         let length = columns.saturating_sub(SHARE_WIDTH);
         let text = quota_share(share);
         let gap = " ".repeat(SHARE_WIDTH.saturating_sub(width(&text)).into());
-        spans![share.map(|share| gauge(share, length, quota_mark(share).color())), gap, text]
+        let style = |share| if m.state.is_responding() { quota_mark(share).color() } else { MUTED };
+        spans![share.map(|share| gauge(share, length, style(share))), gap, text]
     };
     let title = first_fitting([title, "QUOTA".into()], columns);
     Column::sized(title, rank, columns..=columns, cell).sort_by(SortColumn::Quota)

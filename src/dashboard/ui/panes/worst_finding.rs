@@ -7,7 +7,7 @@ use crate::dashboard::state::{ActionId, State, action_of};
 use crate::dashboard::ui::style::Mark;
 use crate::dashboard::ui::text::keys::{key, possible_key};
 use crate::dashboard::ui::text::lines::{
-    StyledLine, first_fitting, hang_to, is_empty, marked, muted, spans, styled, width,
+    StyledLine, first_fitting, hang_to, is_empty, marked, muted, spans, styled, to_u16, width,
 };
 use crate::dashboard::ui::text::names::{fit_sentence, render};
 use crate::diagnose::{Finding, FindingKind, MemberKey};
@@ -20,7 +20,7 @@ pub fn worst_problem(state: &State) -> Option<&Finding> {
     state.shown.findings.iter().find(|f| f.is_problem() && !is_being_repaired(state, f))
 }
 
-/// Returns the finding of the header: the worst one, unless an operation has its rows.
+/// Returns the finding of the header: the worst one, unless the header shows an operation.
 pub fn explained_finding(state: &State) -> Option<&Finding> {
     let worst = worst_problem(state)?;
     let operations = &state.shown.operations;
@@ -37,6 +37,7 @@ pub fn explained_finding(state: &State) -> Option<&Finding> {
     Some(worst)
 }
 
+/// Returns whether a finding replaces the result of an operation in the header.
 /// The operation may have removed the cause. Only the next poll shows that, and a signal needs even longer.
 fn replaces_result(state: &State, finding: &Finding) -> bool {
     let is_current = finding.parts().iter().any(Finding::is_failure)
@@ -51,7 +52,7 @@ fn has_unpolled_operation(state: &State) -> bool {
 }
 
 /// Returns whether a running defragmentation is this finding or its next step. Its progress then says more.
-pub fn is_being_repaired(state: &State, finding: &Finding) -> bool {
+fn is_being_repaired(state: &State, finding: &Finding) -> bool {
     if finding.is_single_defragmentation() {
         return WatchedRun::on_screen(state).is_some();
     }
@@ -67,7 +68,9 @@ pub fn lines(state: &State, finding: &Finding, columns: u16) -> Vec<StyledLine> 
     let mut rows = hang_to(marked(mark, ""), styled(render(state, &line), mark.style()), columns, 2);
     // The operation may have done this step.
     let is_done = finding.next.action().is_some() && has_unpolled_operation(state);
-    let Some(step) = first_step(state, finding, columns.saturating_sub(8)).filter(|_| !is_done) else {
+    let Some(step) =
+        first_step(state, finding, columns.saturating_sub(to_u16(NEXT.len()))).filter(|_| !is_done)
+    else {
         return rows;
     };
     let step = spans![muted(NEXT), step];

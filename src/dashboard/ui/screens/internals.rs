@@ -21,7 +21,7 @@ use crate::lab::view::raft_log::RaftLogDiagram;
 const MIN_CHART_ROWS: u16 = 4;
 const MIN_RAFT_LOG_ROWS: u16 = 10;
 
-const LOG_CAPTION: &str = "A majority saves an entry, the leader commits it, and each member applies it.";
+const LOG_CAPTION: &str = "A majority saves an entry, the leader commits it, each member applies it.";
 const PAGES_CAPTION: &str = "A compaction frees pages. Only a defragmentation shrinks the file.";
 
 pub fn draw(state: &State, area: Rect, surface: &mut Surface) {

@@ -15,7 +15,7 @@ use crate::dashboard::ui::style::{Mark, NEUTRAL};
 use crate::dashboard::ui::surface::{Surface, text_columns, title};
 use crate::dashboard::ui::text::keys::possible_key;
 use crate::dashboard::ui::text::lines::{
-    StyledLine, bold, fields, fit_middle, hang_to, join_fitting, marked, muted, spans, to_u16,
+    StyledLine, bold, fields, fit_middle, hang, hang_to, join, join_fitting, marked, muted, spans, to_u16,
 };
 use crate::dashboard::ui::text::names::{name_of, render};
 use crate::dashboard::ui::text::values::value;
@@ -75,22 +75,17 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     }
     let list = state.key_rows();
     let footnotes = footnotes(state, &location, list.selected(), text_columns(area));
-    let name = title(
-        "Keys",
-        Some(location.to_string())
-            .filter(|path| !path.is_empty())
-            .map_or_else(|| spans![busiest(state)], Into::into),
-    );
+    let name = title("Keys", join([spans![location.to_string()], spans![busiest(state)]], "  "));
     let mut table = TablePane::from_list(name, columns(state, state.keys.table.title), list);
     table.if_empty = empty_text(state, &location).into();
     table.footnotes = footnotes;
     table.note = spans![state.shown.keys.sizes.as_ref().map(|_| legend("live", "old revisions"))];
 
-    let messages = messages(state, text_columns(area));
-    let message_rows = to_u16(messages.len()).min(area.height / 5);
+    let messages = messages(state, text_columns(area), area.height / 5);
+    let message_rows = to_u16(messages.len());
     let mut lists = top_lists(state, &location);
     lists.truncate((area.width / MIN_LIST_WIDTH).into());
-    // The table is the main pane, so a long one leaves only a quarter of the rows.
+    // The table is the main pane, so a long one leaves only a fifth of the rows.
     let free = spare_rows(state, area, &[message_rows, table.height()]).max(if area.height < 14 {
         0
     } else {
@@ -145,7 +140,7 @@ fn empty_text(state: &State, location: &KeyGroup) -> &'static str {
 }
 
 /// Returns the warnings and findings about keys, the most important first.
-fn messages(state: &State, columns: u16) -> Vec<StyledLine> {
+fn messages(state: &State, columns: u16, max_rows: u16) -> Vec<StyledLine> {
     let data = &state.shown.keys;
     let mut warnings =
         data.errors.iter().map(|(query, reason)| format!("cannot read the {query}: {reason}")).collect_vec();
@@ -165,12 +160,23 @@ fn messages(state: &State, columns: u16) -> Vec<StyledLine> {
     }
     let findings =
         state.shown.findings.iter().filter(|f| f.is_about_keys() && Some(*f) != explained_finding(state));
-    let findings = findings.map(|f| {
-        let next = first_step(state, f, u16::MAX).map(|step| spans![muted("  next  "), step]);
-        (Mark::from(f.severity), spans![render(state, &f.line()), next])
-    });
-    let all = warnings.into_iter().map(|text| (Mark::Warning, text.into())).chain(findings);
-    all.flat_map(|(mark, text)| hang_to(marked(mark, ""), text, columns, 4)).collect()
+    let findings =
+        findings.map(|f| (Mark::from(f.severity), render(state, &f.line()), first_step(state, f, columns)));
+    let mut lines = Vec::new();
+    for (mark, text, step) in
+        warnings.into_iter().map(|text| (Mark::Warning, text.into(), None)).chain(findings)
+    {
+        let Some(free) = max_rows.checked_sub(to_u16(lines.len())).filter(|rows| *rows > 0) else { break };
+        let whole = spans![text.clone(), step.map(|step| spans![muted("  next  "), step])];
+        let whole = hang(marked(mark, ""), whole, columns);
+        // A step is shown whole or not at all.
+        lines.extend(if whole.len() <= free.into() {
+            whole
+        } else {
+            hang_to(marked(mark, ""), text, columns, free)
+        });
+    }
+    lines
 }
 
 /// Names the row with the most writes. The table is not sorted by them, so that row may be out of sight.
@@ -228,7 +234,7 @@ fn footnotes(state: &State, location: &KeyGroup, selected: Option<&KeyRow>, colu
         notes.push(muted(rates));
     }
     let watch = writes(state).map(|w| {
-        let part = if w.is_sample { "sample of" } else { "last" };
+        let part = if w.is_sample || w.missed > 0 { "sample of" } else { "last" };
         spans![format!("writes: {part} {} on ", age(w.span)), name_of(state, w.member)]
     });
     let counts = state
@@ -270,7 +276,7 @@ fn draw_key(state: &State, area: Rect, surface: &mut Surface, key: &KeyGroup) {
         values.push(("prints the value", command));
     }
     let inner = surface.pane(area, bold("Key"), describe_sizes(state));
-    let mut lines = messages(state, inner.width);
+    let mut lines = messages(state, inner.width, u16::MAX);
     lines.splice(..0, fields(values, inner.width));
     surface.page(inner, lines, state.scroll);
 }

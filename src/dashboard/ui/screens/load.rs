@@ -51,7 +51,9 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     let bytes = [("bytes read", names::CLIENT_READS), ("bytes written", names::CLIENT_WRITES)];
     let bytes = bytes
         .map(|(row, name)| (row, state.shown.readings.iter().filter(|r| r.signal.name == name).collect()));
-    let call_rows = methods.iter().map(|call| (call.name, call.readings.clone())).chain(bytes).collect_vec();
+    let call_rows = methods.iter().map(|call| (call.name, call.readings.clone()));
+    let call_rows = call_rows.sorted_by(|a, b| call_rate(b).total_cmp(&call_rate(a)));
+    let call_rows = bytes.into_iter().chain(call_rows).collect_vec();
     let mut calls = calls(state, &call_rows, text_columns(left));
     let errors = methods.iter().filter_map(|call| Some((call.name, call.error?)));
     calls.footnotes.extend(
@@ -121,7 +123,8 @@ fn clients(state: &State, text_columns: u16) -> TablePane<'_, ClientLoad> {
     };
     let unread =
         if is_earlier { Some(NOT_RECORDED.into()) } else { describe_unread_clients(&state.shown.view) };
-    let mut table = TablePane::from_list(bold("Clients"), columns, list);
+    let name = title("Clients", muted(state.sort_column().is_none().then_some("most bytes first")));
+    let mut table = TablePane::from_list(name, columns, list);
     table.if_empty = spans![unread.is_none().then_some("reading")];
     table.footnotes = wrap(muted(unread), text_columns);
     table
@@ -168,20 +171,20 @@ fn writes<'a>(
     table
 }
 
+fn call_rate((_, readings): &CallRow) -> f64 {
+    readings.iter().filter(|r| r.signal.name == names::CALLS).map(|r| r.number()).fold(0.0, f64::max)
+}
+
 fn calls<'a>(state: &'a State, rows: &'a [CallRow<'a>], text_columns: u16) -> TablePane<'a, CallRow<'a>> {
     let (members, hidden) =
         member_columns(state, text_columns.saturating_sub(METHOD_WIDTH), |(_, readings): &CallRow, m| {
             highest(readings.iter().copied().filter(|r| r.is_shown_at(m)), Aggregate::Now)
         });
-    let rate = |(_, readings): &CallRow| {
-        let calls = readings.iter().filter(|r| r.signal.name == names::CALLS);
-        calls.map(|r| r.number()).fold(0.0, f64::max)
-    };
-    let most = rows.iter().map(rate).fold(f64::EPSILON, f64::max);
+    let most = rows.iter().map(call_rate).fold(f64::EPSILON, f64::max);
     let mut columns = vec![
         Column::left("METHOD", 0, |(name, _): &CallRow| StyledLine::from(name.to_string()))
             .cut_end(METHOD_WIDTH),
-        Column::sized("CALLS/S▼", 1, BAR_WIDTHS, move |row, width| bar(rate(row) / most, width)),
+        Column::sized("CALLS/S▼", 1, BAR_WIDTHS, move |row, width| bar(call_rate(row) / most, width)),
     ];
     columns.extend(members);
     TablePane::new(title("Calls", hidden), columns, rows)
@@ -199,5 +202,5 @@ fn slow_requests(rows: &[SlowRequests]) -> TablePane<'_, SlowRequests> {
         Column::right("RESPONSE", 2, |row: &SlowRequests| value(row.largest_response)),
         Column::left("FROM", 1, |row: &SlowRequests| row.clients.iter().join(", ")).cut_end(15),
     ];
-    TablePane::new(title("Slow requests", muted("last 5 min")), columns, rows)
+    TablePane::new(title("Slow requests", muted("last 5 min, likeliest cause first")), columns, rows)
 }

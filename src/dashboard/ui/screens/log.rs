@@ -27,9 +27,10 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     if let Some(DetailsPage::LogRow(opened)) = &state.details {
         return draw_details(state, area, surface, opened);
     }
-    let columns = vec![members::name_with_role(state), members::strip_column(state, area.width, 8..=8)];
+    let columns = vec![members::name_with_role(state), members::strip_column(state, 8)];
     let mut strips = members::table(state, bold("Members"), columns);
     strips.list.has_selection = false;
+    strips.key = None;
     let strip_rows = if state.charts.evidence.is_some() && area.height >= 16 { strips.height() } else { 0 };
     let [strip_area, list, below] =
         stack(state, area, [strip_rows.min(area.height / 4), 1, (area.height / 6).clamp(2, 5)], 1);

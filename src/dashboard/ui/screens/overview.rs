@@ -9,10 +9,11 @@ use crate::dashboard::state::queries::operation_progress::{OperationProgress, sh
 use crate::dashboard::ui::panes::consensus::{RAFT_ROWS, draw_alarms, draw_raft};
 use crate::dashboard::ui::panes::operation::{self, summary};
 use crate::dashboard::ui::panes::worst_finding::{explained_finding, worst_problem};
-use crate::dashboard::ui::panes::{charts, findings, header, members, recovery_plan, storage};
+use crate::dashboard::ui::panes::{charts, findings, members, recovery_plan, storage};
 use crate::dashboard::ui::style::Mark;
 use crate::dashboard::ui::surface::{Surface, text_columns, title};
-use crate::dashboard::ui::text::lines::{bold, join_fitting, spans, to_u16, width, wrap};
+use crate::dashboard::ui::text::lines::{StyledLine, bold, join_fitting, spans, to_u16, width, wrap};
+use crate::dashboard::ui::text::names::names_width;
 use crate::dashboard::ui::text::values::find_signal;
 use crate::dashboard::ui::widgets::grid::{MEDIUM, WIDE, beside, is_compact, spare_rows, stack};
 use crate::diagnose::signals::{Signal, names};
@@ -22,6 +23,11 @@ use crate::ops::plan::PlanRequest;
 
 /// With fewer rows for a chart, Members and Storage share one table.
 const MIN_CHART_ROWS: u16 = 4;
+
+/// The title and its note `last known` fit.
+const ALARMS_WIDTH: u16 = 23;
+/// At 80 columns, the Storage pane has this many for a name and a bar.
+const NAME_AND_BAR_WIDTH: u16 = 38;
 
 /// A pane without room has an empty area.
 #[derive(Default)]
@@ -47,7 +53,7 @@ impl Grid {
             stack(state, area, [table, if has_storage { storage } else { 0 }, 1], 2);
         if area.width >= MEDIUM {
             [grid.storage, grid.raft] =
-                beside(state, grid.storage, [Fill(1), Length((area.width / 4).clamp(30, 36))]);
+                beside(state, grid.storage, [Fill(1), Length((area.width / 4 + 2).clamp(30, 36))]);
         }
         let charts = if area.width >= WIDE && rest.height >= 16 {
             let [charts, side] = beside(state, rest, [Fill(3), Fill(2)]);
@@ -63,7 +69,7 @@ impl Grid {
 
     /// Places alarms, findings and events above or below the charts. Returns the area of the charts.
     fn place_lists(&mut self, state: &State, area: Rect) -> Rect {
-        let rows = (area.height.saturating_sub(3) / 4).clamp(1, 8);
+        let rows = (area.height.saturating_sub(3) / 4).clamp(1, 7);
         let chart_rows = u16::from(spare_rows(state, area, &[rows]) >= 2);
         let (lists, charts);
         if is_compact(state) {
@@ -72,11 +78,12 @@ impl Grid {
             [charts, lists] = stack(state, area, [chart_rows, rows], 0);
         }
         if area.width >= MEDIUM {
-            [self.alarms, self.findings, self.events] = beside(state, lists, [Length(20), Fill(1), Fill(1)]);
+            [self.alarms, self.findings, self.events] =
+                beside(state, lists, [Length(ALARMS_WIDTH), Fill(1), Fill(1)]);
         } else {
             let top;
             [top, self.events] = stack(state, lists, [(rows / 2).max(1), u16::from(rows >= 5)], 1);
-            [self.alarms, self.findings] = beside(state, top, [Length(23), Fill(1)]);
+            [self.alarms, self.findings] = beside(state, top, [Length(ALARMS_WIDTH), Fill(1)]);
         }
         charts
     }
@@ -93,15 +100,13 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
         Some(operation) => operation::draw_log(state, grid.events, surface, operation),
         None => findings::draw_events(state, grid.events, surface),
     }
-    let chart_of_finding = draw_charts(state, grid.charts, surface, own);
+    let chart_of_finding = draw_charts(state, grid.charts, surface, own).unwrap_or_default();
     if let Some(finding) = worst_problem(state) {
         let pane = match finding.kind {
             FindingKind::Alarm(_) => grid.alarms,
             _ if finding.is_outage() && !grid.raft.is_empty() => grid.raft,
             _ if matches!(finding.pane, Pane::Sizes(_)) && !grid.storage.is_empty() => grid.storage,
-            _ if signal_of(finding).is_some() && chart_of_finding.is_some() => {
-                chart_of_finding.unwrap_or_default()
-            }
+            _ if signal_of(finding).is_some() && !chart_of_finding.is_empty() => chart_of_finding,
             _ if finding.members.is_empty() && !finding.is_outage() => grid.findings,
             _ => grid.members,
         };
@@ -111,6 +116,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
 
 fn draw_tables(state: &State, grid: &Grid, surface: &mut Surface) {
     let columns = grid.members.width;
+    let room = |title: &StyledLine| text_columns(grid.members).saturating_sub(width(title) + 3);
     let is_combined = grid.storage.is_empty();
     let [in_use, db_size, reclaimable] = storage::size_columns();
     if is_combined {
@@ -121,24 +127,23 @@ fn draw_tables(state: &State, grid: &Grid, surface: &mut Surface) {
             members::lag_column(2),
             in_use,
             db_size,
-            storage::bar_column(state, 5..=12),
+            storage::bar_column(state, 5),
             storage::last_column(state, 1, 10),
-            members::strip_column(state, 0, 4..=6),
+            members::strip_column(state, 5),
         ];
         let mut table = members::table(state, title("Members", storage::describe_fullest(state)), columns);
-        table.note = storage::size_legend().into();
+        table.note = join_fitting([&storage::size_legend(), source(state)], "   ", room(&table.title));
         return table.draw(state, grid.members, surface);
     }
     let term = state.shown.view.term.filter(|_| grid.raft.is_empty()).map(|term| format!("term {}", term.0));
-    let notes = [Some(header::source(state).to_owned()), term, members::common_version(state)];
+    let notes = [Some(source(state).to_owned()), term, members::common_version(state)];
     let mut table = members::table(state, bold("Members"), members::columns(state, columns));
-    table.note =
-        join_fitting(notes, ", ", text_columns(grid.members).saturating_sub(width(&table.title) + 3));
+    table.note = join_fitting(notes, ", ", room(&table.title));
     table.draw(state, grid.members, surface);
 
     let columns = vec![
         members::name_column(state, ""),
-        storage::bar_column(state, 9..=36),
+        storage::bar_column(state, NAME_AND_BAR_WIDTH.saturating_sub(names_width(state)).clamp(9, 24)),
         in_use,
         db_size,
         reclaimable,
@@ -152,6 +157,11 @@ fn draw_tables(state: &State, grid: &Grid, surface: &mut Surface) {
     table.note = spans![storage::size_legend()];
     table.list.has_selection = false;
     table.draw(state, grid.storage, surface);
+}
+
+/// Returns where the values come from. It is empty if the name of a context says that.
+fn source(state: &State) -> &str {
+    if state.shown.view.is_from_prometheus { "from Prometheus" } else { &state.session.endpoints }
 }
 
 fn signal_of(finding: &Finding) -> Option<&'static Signal> {
@@ -198,7 +208,7 @@ fn draw_charts(
     draw_chart_rows(state, &[upper], surface, progress.as_ref())
 }
 
-/// Draws writes, fsync, db size and CPU. The last chart gives way to a more important one.
+/// Draws writes, fsync, db size and CPU. A more important chart replaces the last one.
 fn draw_chart_rows(
     state: &State,
     rows: &[Rect],
@@ -231,7 +241,7 @@ fn draw_chart_rows(
             _ => charts::draw_signal(state, *area, surface, find_signal(name)?),
         }
     }
-    Some(areas[signals.iter().position(|name| Some(*name) == wanted)?]).filter(|area| !area.is_empty())
+    Some(areas[signals.iter().position(|name| Some(*name) == wanted)?])
 }
 
 /// The Storage pane has the steps of such an operation.

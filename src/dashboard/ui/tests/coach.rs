@@ -143,12 +143,10 @@ fn task_and_missing_condition_are_always_visible() {
         for (width, height) in [(80, 24), (100, 30), (110, 24), (120, 40), (200, 50)] {
             let shown = text(&mut s, width, height);
             // The lines of the coach are broken at other places on each size.
-            let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
-            let lines = shown.lines().map(|l| l.rsplit_once('│').map_or(l, |(_, coach)| coach));
-            let all = words(&lines.collect::<Vec<_>>().join(" "));
+            let all = super::pane_words(&shown, "Coach");
             let hint = coach.hints.last().cloned().unwrap_or_default();
             for text in [&format!("▸ {}", coach.task), &coach.where_to_look, &hint] {
-                assert!(all.contains(&words(text)), "{name} {width}x{height}: {text}\n{shown}");
+                assert!(all.contains(&super::words(text)), "{name} {width}x{height}: {text}\n{shown}");
             }
             assert!(shown.contains("not solved yet: "), "{name} {width}x{height}:\n{shown}");
             assert!(shown.contains("A actions") && shown.contains("C details"), "{name} {width}:\n{shown}");
@@ -162,7 +160,7 @@ fn task_and_missing_condition_are_always_visible() {
 
 #[test]
 fn longest_task_is_the_first_row_of_the_coach() {
-    let task = "x".repeat(76);
+    let task = "x".repeat(74);
     let shown = text(&mut with(CoachView { task: task.clone(), ..sample_coach_view() }), 80, 24);
     let first = shown.lines().skip_while(|line| !line.contains("Coach: ")).nth(1).unwrap();
     assert!(first.contains(&format!("▸ {task}")), "{shown}");
@@ -174,6 +172,6 @@ fn conclusion_of_a_step_is_never_cut() {
     for coach in [hinted(), solved_coach_view()] {
         let mut s = with(CoachView { conclusion: Some(conclusion.clone()), ..coach });
         let shown = text(&mut s, 80, 24);
-        assert!(shown.split_whitespace().collect::<Vec<_>>().join(" ").contains(&conclusion), "{shown}");
+        assert!(super::pane_words(&shown, "Coach").contains(&conclusion), "{shown}");
     }
 }

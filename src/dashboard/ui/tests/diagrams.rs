@@ -112,7 +112,7 @@ fn diagrams_open_by_themselves_and_match_stored_screens() {
 fn raft_log_shows_each_member_the_overwritten_entry_and_the_newest_one() {
     for (count, (width, height)) in itertools::iproduct!(1..=7, [(80, 24), (120, 40), (200, 50)]) {
         let shown = text(&mut with_diagram("logs", &raft_log(count)), width, height);
-        let heading = shown.lines().find(|line| line.contains("RAFT LOG")).unwrap();
+        let heading = &super::pane(&shown, "Raft log")[0];
         assert!(heading.contains(&format!("m{count}")), "{shown}");
         assert!(["was: ", "put color=blue", "9,000", " more"].iter().all(|t| shown.contains(t)), "{shown}");
     }
@@ -179,11 +179,11 @@ fn leases_that_do_not_fit_have_pages() {
     press(&mut s, "7");
     update(&mut s, Message::Leases(Ok(list)));
     for (key, wanted) in [
-        ("", ["REVISIONS", "pgdn more"]),
+        ("", ["Revisions", "pgdn more"]),
         ("pgdn", ["0000000000000009", "pgup back  pgdn more"]),
         ("pgdn", ["0000000000000014", "to 20 of 57"]),
-        ("pgdn", ["0000000000000014", "pgup back\n"]),
-        ("pgup pgup", ["REVISIONS", "pgdn more"]),
+        ("pgdn", ["0000000000000014", "pgup back ╮"]),
+        ("pgup pgup", ["Revisions", "pgdn more"]),
     ] {
         press(&mut s, key);
         draw_frame(&mut s);

@@ -212,24 +212,18 @@ fn member_table_keeps_its_row() {
     for mut s in STATES_OF_THE_HEADER.iter().cloned() {
         for (width, height) in [(80, 24), (120, 40)] {
             let shown = text(&mut s, width, height);
-            assert_eq!(shown.lines().position(|line| line.starts_with(" MEMBER ")), Some(4), "{shown}");
+            assert_eq!(shown.lines().position(|line| line.starts_with("│ NAME ")), Some(4), "{shown}");
         }
     }
 }
 
 #[test]
-fn endpoint_has_one_place() {
-    let mut is_ever_shown = false;
+fn endpoint_is_shown_once_in_each_state() {
     for mut s in STATES_OF_THE_HEADER.iter().cloned() {
         s.session.endpoints = "etcd.example:2379".into();
         let shown = text(&mut s, 80, 24);
-        assert!(
-            shown.lines().positions(|line| line.contains(&s.session.endpoints)).all(|y| y == 3),
-            "{shown}"
-        );
-        is_ever_shown |= shown.contains(&s.session.endpoints);
+        assert_eq!(shown.matches(&s.session.endpoints).count(), 1, "{shown}");
     }
-    assert!(is_ever_shown);
 }
 
 #[test]
@@ -240,7 +234,7 @@ fn selected_event_is_whole_below_the_log_at_80_columns() {
         press(&mut s, "4");
         for row in s.log.rows.clone().iter().rev() {
             let shown = text(&mut s, 80, 24);
-            assert!(shown.split_whitespace().join(" ").contains(&row.text.to_string()), "{shown}");
+            assert!(super::pane_words(&shown, "Message").contains(&row.text.to_string()), "{shown}");
             press(&mut s, "k");
             rows += 1;
         }
@@ -321,14 +315,14 @@ fn three_long_names_are_not_cut_at_80_columns() {
 }
 
 #[test]
-fn long_rows_of_the_log_continue_in_free_rows() {
+fn cut_rows_of_the_log_keep_their_counts() {
     let mut view = aws_cluster(3);
-    view.members[0].name = "ip-10-10-143-217".into();
     add_load(&mut view);
     let mut s = state(&[view]);
     press(&mut s, "4");
-    let shown = text(&mut s, 80, 40);
-    assert!(shown.lines().skip(4).all(|line| !line.contains('…')), "{shown}");
+    let shown = text(&mut s, 80, 24);
+    let has_counts = |row: &String| row.contains('…') && row.ends_with("  12 times, max 1.2 s");
+    assert!(super::pane(&shown, "Log").iter().any(has_counts), "{shown}");
 }
 
 #[test]

@@ -51,13 +51,7 @@ fn names_verdicts_and_reasons_fit_in_80_columns() {
         let start: String = row.context.chars().take(8).collect();
         let line = shown.lines().find(|l| l.contains(&start));
         assert!(line.is_some_and(|line| line.contains(row.headline())), "{}:\n{shown}", row.context);
-        let words: Vec<_> = shown.split_whitespace().collect();
-        let reason = row.reason().to_string();
-        let reason: Vec<_> = reason.split_whitespace().collect();
-        assert!(
-            reason.is_empty() || words.windows(reason.len()).any(|w| w == reason),
-            "{reason:?}:\n{shown}"
-        );
+        assert!(super::words(&shown).contains(&row.reason().to_string()), "{}:\n{shown}", row.reason());
         press(&mut s, "j");
     }
 }

@@ -27,7 +27,10 @@ fn footer(s: &mut State) -> String {
 fn advice_that_can_wait_is_one_row_and_absent_in_the_lab() {
     let mut s = state(&[cluster_without_findings(1)]);
     let shown = text(&mut s, 120, 40);
-    assert!(shown.contains("\n 1 note (press e)\n") && !shown.contains("one voter"), "{shown}");
+    assert!(
+        super::pane_words(&shown, "Findings") == "1 note (press e)" && !shown.contains("one voter"),
+        "{shown}"
+    );
     press(&mut s, "e");
     assert!(text(&mut s, 120, 40).contains("one voter"));
 
@@ -48,7 +51,7 @@ fn ended_finding_is_an_event_and_stays_on_screen_for_five_minutes() {
     assert!(lines.iter().any(|line| **line == "ended: members ran different versions"), "{lines:#?}");
     insta::assert_snapshot!("ended_finding_80x24", text(&mut s, 80, 24));
     feed(&mut s, 331, cluster_without_findings(3));
-    assert!(!text(&mut s, 80, 24).contains("FINDINGS"));
+    assert_eq!(super::pane_words(&text(&mut s, 80, 24), "Findings"), "none");
 }
 
 #[test]
@@ -162,7 +165,7 @@ fn header_has_the_first_step_and_a_command_only_if_it_is_whole() {
 
         let shown = text(&mut s, 80, 24);
         assert!(shown.contains("next  on m2, look") && !shown.contains("compact it all"), "{shown}");
-        assert!(shown.contains("(e shows 2 steps)"), "{shown}");
+        assert!(shown.contains("e: details"), "{shown}");
         assert_eq!([shown.contains("ls /"), shown.contains("/end")], [is_in_header; 2], "{shown}");
 
         press(&mut s, "e");
@@ -253,8 +256,7 @@ fn operation_takes_the_header_and_the_worst_finding_is_then_first_in_the_table()
     for (width, height) in [(80, 24), (120, 40)] {
         let shown = text(&mut s, width, height);
         assert!(shown.lines().nth(1).unwrap().contains("Rolling defragmentation"), "{shown}");
-        let mut table = shown.lines().skip_while(|line| !line.contains("FINDINGS"));
-        assert!(table.nth(1).is_some_and(|row| row.contains("m2 refuses connections")), "{shown}");
+        assert!(super::pane(&shown, "Findings")[0].contains("m2 refuses connections"), "{shown}");
     }
 }
 
@@ -288,10 +290,7 @@ fn critical_finding_replaces_a_result_and_the_reason_of_a_failure_stays_whole() 
         update(&mut s, Message::Recorded(RecordingEntry::Operation(OperationEvent::Ended(outcome))));
         feed(&mut s, 1, hung());
         let shown = text(&mut s, 80, 24);
-        let (header, _) = shown.split_once(" FINDINGS").unwrap();
-        assert!(
-            header.lines().nth(1).unwrap().contains("m2 is hung") && header.contains(expected),
-            "{shown}"
-        );
+        assert!(shown.lines().nth(1).unwrap().contains("m2 is hung"), "{shown}");
+        assert!(super::pane_words(&shown, "Result").contains(expected), "{shown}");
     }
 }

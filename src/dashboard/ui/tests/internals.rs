@@ -151,10 +151,10 @@ fn key_r_shows_results_of_a_watch_and_a_read() {
     press(&mut s, "7");
     let said = |s: &mut State| {
         let shown = text(s, 120, 40);
-        let from = shown.find(" ▲ A watch").unwrap();
-        shown[from..].lines().take(2).map(str::trim).collect::<Vec<_>>().join("; ")
+        let rows = super::pane(&shown, "Revisions").into_iter().filter(|row| row.contains("↑ A "));
+        rows.collect::<Vec<_>>().join(";").trim().to_owned()
     };
-    assert!(said(&mut s).starts_with("▲ A watch from 1,285,068 gets the last change, then"));
+    assert!(said(&mut s).starts_with("↑ A watch from 1,285,068 gets the last change, then"));
     press(&mut s, "j");
     insta::assert_snapshot!("internals_r_to_come", text(&mut s, 80, 24));
     assert!(said(&mut s).contains("waits until that revision is written"), "{}", said(&mut s));
@@ -164,7 +164,7 @@ fn key_r_shows_results_of_a_watch_and_a_read() {
     assert!(said(&mut s).contains("returns the keys as they were then"), "{}", said(&mut s));
     press(&mut s, "pgup pgup pgup pgup pgup");
     assert!(
-        said(&mut s).starts_with("▲ A watch from 1,280,000 gets the last 5,069 changes"),
+        said(&mut s).starts_with("↑ A watch from 1,280,000 gets the last 5,069 changes"),
         "{}",
         said(&mut s)
     );
@@ -172,7 +172,7 @@ fn key_r_shows_results_of_a_watch_and_a_read() {
     insta::assert_snapshot!("internals_r_gone", text(&mut s, 80, 24));
     assert!(said(&mut s).contains("is cancelled: its first changes are gone"), "{}", said(&mut s));
     press(&mut s, "g");
-    assert!(said(&mut s).starts_with("▲ A watch from 1 is cancelled"), "{}", said(&mut s));
+    assert!(said(&mut s).starts_with("↑ A watch from 1 is cancelled"), "{}", said(&mut s));
     // A selected revision stands still. At the current revision, the selection moves.
     let before = s.mark;
     let mut view = aws_cluster(3);
@@ -181,7 +181,7 @@ fn key_r_shows_results_of_a_watch_and_a_read() {
     assert_eq!((s.mark, before), (Some(Revision(1)), Some(Revision(1))));
     press(&mut s, "G pgup");
     assert_eq!(s.mark, None, "a page back from the end stops at the head");
-    assert!(said(&mut s).starts_with("▲ A watch from 1,300,000 "), "{}", said(&mut s));
+    assert!(said(&mut s).starts_with("↑ A watch from 1,300,000 "), "{}", said(&mut s));
 }
 
 #[test]
@@ -212,8 +212,8 @@ fn idle_cluster_changes_only_the_chart() {
         });
         press(&mut s, "7");
         let (small, large) = (text(&mut s, 80, 24), text(&mut s, 120, 40));
-        let above = large.lines().skip(1).take_while(|line| !line.contains(" MIN "));
-        let below = large.lines().skip_while(|line| !line.contains("LEASES"));
+        let above = large.lines().skip(1).take_while(|line| !line.contains(" DB size "));
+        let below = large.lines().skip_while(|line| !line.contains("Leases"));
         small.lines().skip(1).chain(above).chain(below).map(str::to_owned).collect::<Vec<_>>()
     };
     let first = quiet(25);

@@ -110,7 +110,8 @@ fn each_level_is_drawn_at_each_size() {
     let mut s = with_keys(&HOT_LOOP, 70);
     for title in ["RESOURCE", "NAMESPACE", "KEY ", "prints the value"] {
         for (width, height) in itertools::iproduct!([40, 41, 69, 70, 117, 118, 500], 12..26) {
-            assert!(text(&mut s, width, height).contains("sizes:"));
+            let shown = text(&mut s, width, height);
+            assert!(height < 16 || width < 69 || shown.contains("sizes:"), "{shown}");
         }
         assert!(text(&mut s, 80, 24).contains(title), "{title}");
         press(&mut s, "enter");
@@ -131,7 +132,7 @@ fn missed_writes_are_in_others_which_cannot_be_deleted() {
     let mut s = with_keys(&HOT_LOOP, 7_000);
     press(&mut s, "G");
     let screen = text(&mut s, 120, 40);
-    assert!(screen.lines().any(|l| l.starts_with("▸OTHERS") && l.contains(" 700 ")), "{screen}");
+    assert!(screen.lines().any(|l| l.starts_with("│▸OTHERS") && l.contains(" 700 ")), "{screen}");
     assert_eq!(update(&mut s, Message::Key(Key::parse("X").unwrap())), []);
     assert_eq!(s.toasts.current.unwrap().text, "select a key or a prefix first");
 }
@@ -319,7 +320,7 @@ fn busiest_resource_is_named_if_its_row_is_out_of_sight() {
     let large = (0..30).map(|i| (&*format!("/registry/kind{i}/shop/a").leak(), 9, 0, 1, "helm"));
     let keys: Vec<SampleKey> = large.chain([("/registry/leases/nodes/n1", 1, 0, 11, "kubelet")]).collect();
     let shown = text(&mut with_keys(&keys, 0), 80, 24);
-    assert!(shown.contains("most writes: leases  11/s  kubelet") && !shown.contains("\n leases "), "{shown}");
+    assert!(shown.contains("most writes: leases  11/s  kubelet") && !shown.contains("│ leases "), "{shown}");
 }
 
 #[test]
@@ -333,8 +334,12 @@ fn load_with_writers_matches_stored_screen() {
 fn long_resource_and_its_writer_are_whole_at_80_columns() {
     let mut s = with_keys(&HOT_LOOP, 0);
     let shown = text(&mut s, 80, 24);
-    assert!(shown.contains("\n certificaterequests.cert-manager.io  "), "{shown}");
+    assert!(shown.contains("│ certificaterequests.cert-manager.io  "), "{shown}");
     press(&mut s, "3");
     let shown = text(&mut s, 80, 24);
-    assert!(shown.contains("cert-manager: certificaterequests.cert-manager.io"), "{shown}");
+    let first = &super::pane(&shown, "Writes")[1];
+    assert!(
+        first.contains("certificaterequests.cert-manager.io") && first.contains("  cert-manager"),
+        "{shown}"
+    );
 }

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use super::{press, state, text};
+use super::{pane, press, state, text};
 use crate::dashboard::state::{Message, State, update};
 use crate::diagnose::Finding;
 use crate::model::ClusterEvidence;
@@ -109,9 +109,9 @@ fn explanation_of_a_plan_returns_to_the_plan() {
 fn evidence_of_a_finding_has_its_limit_on_a_small_terminal() {
     let mut s = slow_disk();
     for (rule, parts) in [
-        ("fsync", ["limit of fsync", " 10 ms"]),
-        ("round_trip", ["limit of round trip", " 10 ms"]),
-        ("fragmented", ["50% of db", "───"]),
+        ("fsync", ["WAL fsync p99", "┈ 500 ms ▲"]),
+        ("round_trip", ["Round trip p99", "┈ "]),
+        ("fragmented", ["DB size", "┈ 50% of db"]),
     ] {
         let is_shown = (0..s.shown.findings.len()).any(|_| {
             press(&mut s, "f");
@@ -126,15 +126,19 @@ fn evidence_of_a_finding_has_its_limit_on_a_small_terminal() {
 }
 
 #[test]
-fn narrow_overview_has_no_cut_value_and_no_empty_events() {
+fn narrow_overview_has_no_cut_value_and_no_empty_pane() {
     let mut s = slow_disk();
-    let screens: Vec<_> = (16..60).map(|rows| text(&mut s, 80, rows)).collect();
-    let notes: Vec<_> = screens.iter().flat_map(|s| s.lines()).filter(|l| l.starts_with(" fsync ")).collect();
-    assert!(!notes.is_empty() && notes.iter().all(|l| !l.ends_with('…')), "{notes:#?}");
-    let below_heading: Vec<_> =
-        screens.iter().filter_map(|s| s.lines().skip_while(|l| !l.starts_with(" EVENTS")).nth(1)).collect();
-    assert!(!below_heading.is_empty());
-    assert!(below_heading.iter().all(|l| !l.contains("1 Overview")), "{below_heading:#?}");
+    let mut has_events = false;
+    for shown in (16..60).map(|rows| text(&mut s, 80, rows)) {
+        assert!(pane(&shown, "Members").iter().all(|row| !row.contains('…')), "{shown}");
+        for title in
+            ["Alarms", "Findings", "Events", "Writes"].into_iter().filter(|title| shown.contains(title))
+        {
+            assert!(pane(&shown, title).iter().any(|row| !row.is_empty()), "{title}:\n{shown}");
+        }
+        has_events |= shown.contains("Events");
+    }
+    assert!(has_events);
 }
 
 fn name_of(finding: &Finding) -> &str {

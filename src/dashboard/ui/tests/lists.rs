@@ -27,6 +27,7 @@ fn different_sizes() -> State {
     for (m, size) in view.members.iter_mut().zip([None, Some(Bytes(300 << 20)), Some(Bytes(310 << 20))]) {
         m.status.as_mut().unwrap().db_size = size;
     }
+    super::evidence::add_load(&mut view);
     state(&[view])
 }
 
@@ -82,12 +83,13 @@ fn chart_of_a_full_quota_shows_the_fullest_member() {
 #[test]
 fn sort_key_marks_each_column_in_turn() {
     for (key, headings) in [
-        ("1", "STATE,PING,LAG,FSYNC,IN USE,DB SIZE,OF QUOTA 2 GiB,MEMBER"),
-        ("3", "CONNECTIONS,READS,WRITES,TOTAL,UNSENT"),
+        ("1", "STATE,PING,LAG,FSYNC,IN USE,DB SIZE,OF QUOTA 2 GiB,NAME"),
+        ("3", "CONNECTIONS,BYTES READ,BYTES WRITTEN,TOTAL,UNSENT"),
         ("6", "REVISION,SIZE,FILE"),
         ("", "CLUSTER,QUOTA,DB SIZE"),
     ] {
         let mut s = if key.is_empty() { fleet::fleet(crate::testing::contexts()) } else { different_sizes() };
+        super::snapshot_directory::fill(&mut s);
         press(&mut s, key);
         for heading in headings.split(',') {
             press(&mut s, "S");

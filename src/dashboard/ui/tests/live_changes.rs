@@ -133,7 +133,7 @@ fn selection_stays_when_a_new_member_takes_the_first_row() {
 fn operation_of_another_process_is_shown_and_blocks_plans_until_it_ends() {
     let mut s = state(&[healthy(3)]);
     update(&mut s, held_lock());
-    assert_shows(&mut s, "▸ Rolling defragmentation runs in another etcdtop: defragment m2\n");
+    assert_shows(&mut s, "Rolling defragmentation runs in another etcdtop: defragment m2\n");
     assert_shows(&mut s, "since 07:59:00, by alice on cp2, process 7\n");
     press(&mut s, "x");
     assert_shows(&mut s, "the operation runs in another etcdtop: stop it there");
@@ -148,8 +148,8 @@ fn operation_of_another_process_is_shown_and_blocks_plans_until_it_ends() {
 #[test]
 fn second_dashboard_shows_the_progress_of_the_first() {
     let mut s = operation::rolling(4_800);
-    let storage = |shown: &str| shown.lines().skip_while(|l| !l.starts_with(" STORAGE")).take(4).join("\n");
-    let first = text(&mut s, 80, 24);
+    let storage = |shown: &str| super::pane(shown, "Storage");
+    let first = text(&mut s, 120, 40);
     let time = |ms: u64| format!("\"{}\"", crate::testing::test_time() + Duration::from_millis(30_000 + ms));
     let steps = [
         (2, "done", 438, time(200), "2100"),
@@ -165,12 +165,12 @@ fn second_dashboard_shows_the_progress_of_the_first() {
     let announcement = format!(r#"{{"defragmentations":[{}]}}"#, steps.join(","));
     s.shown.operations.operation = None;
     update(&mut s, Message::Lock(lock_of_alice("p", since, &announcement)));
-    let second = text(&mut s, 80, 24);
+    let second = text(&mut s, 120, 40);
     assert_eq!(storage(&second), storage(&first));
     for expected in
         first.lines().skip(1).take(2).chain([" runs in another etcdtop, by alice on cp2, process 7"])
     {
-        assert!(second.lines().any(|line| line == expected), "{expected}:\n{second}");
+        assert!(second.contains(expected), "{expected}:\n{second}");
     }
 }
 
@@ -196,7 +196,7 @@ fn cluster_without_a_context_has_a_short_name_and_shows_its_endpoint() {
         assert_shows(&mut s, " etcdtop etcd-d90b ");
         press(&mut s, "c");
         assert_shows(&mut s, "Compact etcd-d90b");
-        assert_shows(&mut s, "https://127.0.0.1:2379\n");
+        assert_shows(&mut s, " https://127.0.0.1:2379");
     }
 }
 

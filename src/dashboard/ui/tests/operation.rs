@@ -134,7 +134,7 @@ fn ping_of_others_counts_only_since_the_start_of_the_operation() {
             }
         }
         let shown = text(&mut s, 120, 40);
-        assert_eq!(shown.contains("3.0 s highest"), is_shown, "{shown}");
+        assert_eq!(shown.contains("max 3.0 s on"), is_shown, "{shown}");
     }
 }
 
@@ -179,13 +179,13 @@ fn each_member_appears_once_in_each_pane_and_works_from_the_moment_of_the_call()
     let shown = text(&mut rolling(300), 80, 24);
     let rows: Vec<_> = shown
         .lines()
-        .filter(|line| line.starts_with("▸ip-10-0-209-112 ") || line.starts_with(" ip-10-0-209-112 "))
+        .filter(|line| line.starts_with("│▸ip-10-0-209-112 ") || line.starts_with("│ ip-10-0-209-112 "))
         .collect();
     assert!(
         rows.len() == 2
-            && rows[0].starts_with("▸ip-10-0-209-112")
+            && rows[0].starts_with("│▸ip-10-0-209-112")
             && rows[0].contains("▸ defragmenting")
-            && rows[1].ends_with("1▸ 0 s"),
+            && rows[1].contains("1 ▸ 0 s"),
         "{shown}"
     );
 }
@@ -200,9 +200,9 @@ fn time_left_is_unknown_while_a_step_is_overdue() {
 
 #[test]
 fn progress_bar_never_moves_back() {
-    let cells = |ms| text(&mut rolling(ms), 80, 24).lines().nth(1).unwrap().matches('█').count();
+    let cells = |ms| text(&mut rolling(ms), 80, 24).lines().nth(1).unwrap().matches('━').count();
     let lengths: Vec<_> = (0..16).map(|i| cells(i * 500)).collect();
-    assert!(lengths.is_sorted() && lengths[0] == 0 && lengths[15] > 24, "{lengths:?}");
+    assert!(lengths.is_sorted() && lengths[0] == 0 && lengths[15] > 18, "{lengths:?}");
 }
 
 #[test]
@@ -247,7 +247,7 @@ fn warning_is_explained_beside_an_operation() {
         let shown = text(&mut s, 80, 24);
         assert!(shown.contains("WARNING") && shown.contains("reclaimed"), "{shown}");
         assert_eq!(shown.matches("% of its quota").count(), 1, "{shown}");
-        assert!(shown.contains("FINDINGS"), "{shown}");
+        assert!(super::pane_words(&shown, "Findings").contains("% of its quota"), "{shown}");
     }
 }
 
@@ -266,7 +266,7 @@ fn result_says_that_the_journal_has_failed() {
 }
 
 #[test]
-fn result_of_a_recovery_names_the_cause_in_three_rows() {
+fn result_of_a_recovery_names_the_whole_cause() {
     let request = PlanRequest::RecoverNoSpace { directory: None, keep: 0, move_leader: None };
     let plan = planner::plan(&request, &PlanInput::new(&no_space(), "prod", "k")).unwrap();
     let longest = format!("{} had filled about 83% of the db", "x".repeat(54));
@@ -284,7 +284,7 @@ fn result_of_a_recovery_names_the_cause_in_three_rows() {
         send(&mut s, RecordingEntry::Started(Box::new(operation)));
         send(&mut s, RecordingEntry::Operation(OperationEvent::Ended(OperationOutcome::Done)));
         let shown = text(&mut s, 80, 24);
-        let rows: String = shown.lines().skip_while(|row| !row.contains("done in")).take(3).collect();
+        let rows = super::words(&shown);
         assert!(rows.contains("writes work") && rows.contains(expected), "{shown}");
     }
 }
@@ -321,11 +321,12 @@ fn replacement_shows_the_quorums_and_then_how_to_start_the_member() {
     press(&mut s, "enter");
     s.shown.operations.is_starting = false;
     for step in 0..2 {
-        assert!(!text(&mut s, 80, 24).contains("--initial-cluster"));
+        assert!(!text(&mut s, 120, 40).contains("--initial-cluster"));
         let ended = OperationEvent::StepEnded { step, end: StepOutcome::Done, stats: StepStats::default() };
         update(&mut s, Message::Recorded(RecordingEntry::Operation(ended)));
     }
     insta::assert_snapshot!("replacement_waiting_80x24", text(&mut s, 80, 24));
+    assert!(text(&mut s, 120, 40).contains("--initial-cluster"), "{}", text(&mut s, 120, 40));
     press(&mut s, "e");
     assert!((0..30).any(|_| {
         press(&mut s, "j");
@@ -335,7 +336,7 @@ fn replacement_shows_the_quorums_and_then_how_to_start_the_member() {
     let mut started = aws_cluster(3);
     started.members[2].learner = true;
     s.shown.view = started.into();
-    assert!(!text(&mut s, 80, 24).contains("move its data"));
+    assert!(!text(&mut s, 120, 40).contains("--initial-cluster"));
 }
 
 #[test]

@@ -63,18 +63,16 @@ fn members_storage_and_alarms_are_visible_at_80x24_in_every_state() {
             _ => {}
         }
         let shown = text(&mut s, 80, 24);
-        let members = shown.lines().filter(|line| line.contains("  4,000,000,000")).collect_vec();
+        let members = shown.lines().filter(|line| line.contains(" 4,000,000,000")).collect_vec();
         assert_eq!(members.len(), count, "{shown}");
         for (line, m) in members.iter().zip(&s.shown.view.members) {
-            assert!(line.contains(m.state.label()), "{shown}");
+            let has_alarm = m.state.is_healthy() && !s.shown.view.alarms.is_empty();
+            assert!(line.contains(if has_alarm { "✖ " } else { m.state.label() }), "{shown}");
             assert_eq!(line.contains('★'), m.role == Role::Leader, "{shown}");
         }
-        assert_eq!(shown.matches("45 MiB  150 MiB  ▆").count(), count, "{shown}");
-        let (_, alarms) = shown.split_once("\n ALARMS").unwrap_or_else(|| panic!("{shown}"));
-        assert!(
-            s.shown.view.alarms.iter().all(|alarm| alarms.contains(&format!("✖ {}  ", alarm.kind))),
-            "{shown}"
-        );
+        assert_eq!([shown.matches("45 MiB  150 MiB").count(), bars(&shown).len()], [count; 2], "{shown}");
+        let alarms = pane_words(&shown, "Alarms");
+        assert!(s.shown.view.alarms.iter().all(|alarm| alarms.contains(alarm.kind.as_str())), "{shown}");
         for key in ["c compact", "d defrag", "D defrag all"] {
             assert_eq!(
                 shown.lines().last().unwrap().contains(key),
@@ -88,38 +86,37 @@ fn members_storage_and_alarms_are_visible_at_80x24_in_every_state() {
 #[test]
 fn leader_and_hung_member_of_a_large_cluster_are_visible() {
     let shown = text(&mut state(&[with_last_hung(healthy(9))]), 80, 14);
-    assert!(shown.contains("m1 ★") && shown.contains("✖ hung") && shown.contains("ALARMS"), "{shown}");
+    assert!(shown.contains("m1 ★") && shown.contains("✖ hung") && shown.contains(" Alarms "), "{shown}");
 }
 
 #[test]
 fn alarms_pane_says_none_only_with_evidence() {
     for (views, expected) in [
-        (vec![healthy(3)], "none"),
+        (vec![healthy(3)], "✓ none"),
         (vec![quorum_lost()], "none reported by the responding members"),
         (vec![healthy(1), with_last_hung(healthy(1))], "unknown: no member responds"),
-        (vec![healthy(3), no_space(), no_space(), no_space()], "✖ NOSPACE m2 seen for 2 s R recover"),
-        (vec![with_last_hung(with_alarms(healthy(1)))], "✖ CORRUPT m1 last known state H hash check"),
+        (vec![healthy(3), no_space(), no_space(), no_space()], "✖ NOSPACE m2 R recover seen for 2 s"),
+        (vec![with_last_hung(with_alarms(healthy(1)))], "✖ CORRUPT m1 ✖ NOSPACE m1"),
     ] {
-        let shown = text(&mut state(&views), 80, 24);
-        let pane = shown.lines().find_map(|line| line.strip_prefix(" ALARMS")).unwrap();
-        assert_eq!(pane.split_whitespace().join(" "), expected);
+        let mut s = state(&views);
+        let shown = text(&mut s, 120, 40);
+        assert_eq!(pane_words(&shown, "Alarms"), expected);
+        assert_eq!(pane_words(&text(&mut s, 80, 24), "Alarms").contains('✓'), expected == "✓ none");
     }
 }
 
 #[test]
-fn scale_is_the_quota_halved_while_the_largest_db_fits() {
-    for (sizes, scale, expected, share) in [
-        ([(0, 1), (0, 1)], "64 MiB", [(0, 1), (0, 1)], "············  <1%"),
-        ([(64, 64), (16, 32)], "64 MiB", [(32, 0), (8, 8)], "············   3%"),
-        ([(65, 65), (16, 32)], "128 MiB", [(16, 0), (4, 4)], "············   3%"),
-        ([(45, 1_485), (45, 45)], "2 GiB", [(1, 21), (1, 0)], "▇▇▇▇▇▇▇▇▇···  73%"),
-        ([(1_024, 4_300), (1_024, 1_024)], "2 GiB", [(15, 15), (15, 0)], "▇▇▇▇▇▇▇▇▇▇▇▇ 210%"),
+fn largest_db_fills_the_bar_and_only_the_gauge_shows_the_quota() {
+    for (sizes, expected, gauge) in [
+        ([(64, 64), (16, 32)], [(34, 0), (9, 8)], "■·········   3%"),
+        ([(45, 1_485), (45, 45)], [(1, 32), (1, 0)], "■■■■■■■···  73%"),
+        ([(1_024, 4_300), (900, 900)], [(8, 24), (7, 0)], "■■■■■■■■■■ 210%"),
     ] {
         let shown = text(&mut state(&[sized(&sizes)]), 80, 24);
-        assert!(shown.contains(&format!(" {scale}  OF QUOTA 2 GiB\n")) && shown.contains(share), "{shown}");
-        let rows = shown.lines().skip_while(|line| !line.starts_with(" STORAGE")).skip(1).take(2);
-        let lengths = rows.map(|line| (line.matches('▆').count(), line.matches('▂').count())).collect_vec();
-        assert_eq!(lengths, expected, "{shown}");
+        let rows = &pane(&shown, "Storage")[1..];
+        let lengths = rows.iter().map(|row| (row.matches('▆').count(), row.matches('▂').count()));
+        assert_eq!(lengths.collect_vec(), expected, "{shown}");
+        assert!(rows[0].ends_with(gauge), "{shown}");
     }
 }
 
@@ -127,9 +124,10 @@ fn scale_is_the_quota_halved_while_the_largest_db_fits() {
 fn scale_shrinks_only_for_another_cluster() {
     let other =
         ClusterEvidence::from(ClusterView { cluster_id: Some(ClusterId(1)), ..sized(&[(45, 45)]).view });
-    for (view, scale) in [(sized(&[(45, 45)]), " 1 GiB  OF QUOTA"), (other, " 64 MiB  OF QUOTA")] {
-        let shown = text(&mut state(&[sized(&[(45, 900)]), view]), 80, 24);
-        assert!(shown.contains(scale), "{shown}");
+    for (view, length) in [(sized(&[(45, 45)]), 2), (other, 34)] {
+        let mut s = state(&[sized(&[(45, 900)]), view]);
+        let shown = text(&mut s, 80, 24);
+        assert_eq!(bars(&shown), [(length, 0)], "{shown}");
     }
 }
 
@@ -152,39 +150,81 @@ fn defragmented_members_have_short_bars_and_the_scale_stays() {
 }
 
 #[test]
-fn bar_of_a_reversed_row_is_not_reversed() {
-    let mut s = state(&[healthy(3)]);
-    s.display.style.theme = ThemeName::Mono;
-    let buffer = buffer(&s, 80, 24);
-    let is_reversed = |symbol| {
-        buffer.content.iter().any(|c| c.symbol() == symbol && c.modifier.contains(Modifier::REVERSED))
+fn frames_stay_in_place_through_all_states() {
+    let frames = |s: &mut State, (width, height)| {
+        let shown = text(s, width, height);
+        // The steps and the recovery plan take the place of the lowest charts.
+        let corners = shown.lines().enumerate().flat_map(|(y, row)| {
+            row.chars().enumerate().filter(|(_, c)| "╭╮╰╯├┤".contains(*c)).map(move |(x, _)| (x, y))
+        });
+        corners.collect_vec()
     };
-    assert_eq!(["▸", "▆", "▂"].map(is_reversed), [true, false, false]);
-}
-
-#[test]
-fn time_axis_grows_with_the_history() {
-    let (mut s, mut sent) = (state(&[]), 0);
-    for (seconds, title, min_columns) in
-        [(30, "1 MIN", 28), (90, "2 MIN", 43), (150, "5 MIN", 28), (450, "15 MIN", 28), (1_000, "15 MIN", 55)]
-    {
-        for second in sent..seconds {
-            send_view(&mut s, sized(&[(45, 45)]), second);
+    for size in [(80, 24), (100, 30), (120, 40), (200, 50)] {
+        let expected = frames(&mut aws_state(&[healthy(3)]), size);
+        let mut states = vec![latency::slow_disk(), operation::rolling(4_800), operation::rolling(9_000)];
+        states.extend([hung(), quorum_lost(), out_of_reach()].map(|view| aws_state(&[view])));
+        for mut s in states {
+            assert_eq!(frames(&mut s, size), expected, "{}", text(&mut s, size.0, size.1));
         }
-        sent = seconds;
-        let shown = text(&mut s, 80, 24);
-        assert!(shown.contains(&format!("LAST {title}")), "{shown}");
-        assert!(shown.lines().any(|line| line.matches('⣀').count() >= min_columns), "{shown}");
+        let with_plan = frames(&mut aws_state(&[healthy(3), no_space()]), size);
+        assert!(with_plan.iter().all(|corner| expected.contains(corner)), "{size:?}");
     }
 }
 
 #[test]
+fn slow_disk_is_in_the_state_and_the_strip_of_its_member_and_in_the_frame_of_its_chart() {
+    let mut s = latency::slow_disk();
+    let shown = text(&mut s, 120, 40);
+    let members = &pane(&shown, "Members")[1..];
+    for sign in ["✖ slow disk", "1.0 s ✖", "▇"] {
+        assert_eq!(members.iter().positions(|row| row.contains(sign)).collect_vec(), [1], "{shown}");
+    }
+    let buffer = buffer(&s, 120, 40);
+    let color_at = |wanted: &str| {
+        let (y, row) = shown.lines().find_position(|row| row.contains(wanted)).unwrap();
+        buffer.content[y * 120 + row[..row.find(wanted).unwrap()].chars().count()].fg
+    };
+    assert_eq!(color_at("╭ WAL fsync"), color_at("✖ slow disk"));
+    assert_ne!(color_at("╭ Writes"), color_at("✖ slow disk"));
+    let names = ["ip-10-0-143-217  ★", "ip-10-0-161-48     f", "ip-10-0-209-112    f"].map(color_at);
+    assert!(names.iter().all_unique() && !names.contains(&color_at("✖ slow disk")), "{names:?}");
+    assert_eq!(color_at("ip-10-0-161-48"), names[1], "the sentence in row 2");
+}
+
+#[test]
+fn selected_row_of_a_mono_screen_is_bold_and_no_bar_is_reversed() {
+    let mut s = state(&[healthy(5)]);
+    s.display.style.theme = ThemeName::Mono;
+    s.display.size = (80, 24);
+    let buffer = buffer(&s, 80, 24);
+    let has = |symbol, modifier| {
+        buffer.content.iter().any(|c| c.symbol() == symbol && c.modifier.contains(modifier))
+    };
+    assert_eq!(["▸", "▆"].map(|symbol| has(symbol, Modifier::BOLD)), [true; 2]);
+    assert_eq!(["▆", "▂"].map(|symbol| has(symbol, Modifier::REVERSED)), [false; 2]);
+}
+
+#[test]
+fn history_fills_three_quarters_of_a_chart_after_the_first_minute() {
+    let mut s = state(&[]);
+    for second in 0..1_000 {
+        send_view(&mut s, sized(&[(45, 45)]), second);
+        if second >= 60 && second % 31 == 0 {
+            let shown = text(&mut s, 80, 24);
+            let axis = pane(&shown, "Writes").pop().unwrap();
+            assert!(axis.matches('⣀').count() >= 31 * 3 / 4 - 1, "{second}:\n{shown}");
+        }
+    }
+    assert!(text(&mut s, 80, 24).contains("LAST 15 MIN"));
+}
+
+#[test]
 fn time_axis_stays_where_z_chose_and_grows_again_after_a_full_round() {
-    for (keys, title) in [("z z", "LAST 5 MIN"), ("z z z z z z", "LAST 2 MIN")] {
+    for (keys, title) in [("z z", "LAST 5 MIN"), ("z z z z z z", "LAST 100 S")] {
         let mut s = state(&[healthy(3)]);
         press(&mut s, keys);
         s.shown.diagnoser = state(&vec![healthy(3); 90]).shown.diagnoser;
-        assert!(text(&mut s, 120, 40).contains(title), "{keys}");
+        assert!(text(&mut s, 120, 40).contains(title), "{keys}:\n{}", text(&mut s, 120, 40));
     }
 }
 
@@ -203,7 +243,7 @@ fn bars_keep_a_legend_and_their_scale_with_a_filter_and_with_long_names() {
 #[test]
 fn writes_have_a_value_after_a_few_seconds() {
     let shown = text(&mut state(&vec![sized(&[(45, 45)]); 7]), 80, 24);
-    assert!(shown.contains("0 writes/s") && shown.contains("0 now"), "{shown}");
+    assert!(shown.contains("0 writes/s") && shown.contains("Writes  0/s"), "{shown}");
 }
 
 #[test]

@@ -115,12 +115,11 @@ fn snapshot_that_was_modified_after_its_verification_is_not_shown_as_verified() 
 
 #[test]
 fn header_counts_a_snapshot_in_another_directory() {
-    let mut s = super::operation::rolling(9_000);
-    press(&mut s, "4");
+    let mut s = state(&[crate::testing::cluster_without_findings(3)]);
     s.shown.snapshots.listing = Some(Ok(crate::snapshot::DirectoryListing::default()));
-    assert!(text(&mut s, 120, 40).contains("no snapshot here"));
+    assert!(text(&mut s, 120, 40).contains("last snapshot: none"));
     s.shown.operations.history.last_snapshot = Some(s.shown.view.at);
     s.shown.operations.history.last_snapshot_file = Some("/backups/new.db".into());
     let screen = text(&mut s, 120, 40);
-    assert!(screen.contains("snapshot just now, in another directory"), "{screen}");
+    assert!(screen.contains("last snapshot: just now, in another directory"), "{screen}");
 }

@@ -3,6 +3,7 @@
 use tui_input::Input;
 
 use super::lines::{IntoLine, StyledLine, join, muted, spans, styled};
+use crate::dashboard::state::dashboard_state::SymbolSet;
 use crate::dashboard::state::keymap::action;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::style::{BADGE, KEY};
@@ -18,6 +19,15 @@ pub fn hint(name: impl IntoLine, effect: impl IntoLine) -> StyledLine {
 
 pub fn hints<'a>(keys: impl IntoIterator<Item = (&'a str, &'a str)>) -> StyledLine {
     join(keys.into_iter().map(|(name, effect)| hint(name, effect)), "   ")
+}
+
+/// Returns `↑↓` or `←→`, or words for them in ASCII.
+pub fn arrows(state: &State, symbols: &'static str) -> &'static str {
+    match state.display.style.symbols {
+        SymbolSet::Ascii if symbols == "↑↓" => "up/down",
+        SymbolSet::Ascii => "left/right",
+        _ => symbols,
+    }
 }
 
 /// Returns the key of an action, or `None` if the action is not possible now.

@@ -3,8 +3,10 @@
 use ratatui::style::Style;
 
 use super::lines::{StyledLine, fit, fit_middle, join, spans, styled, to_u16, width};
+use super::values::find_signal;
 use crate::dashboard::state::State;
 use crate::dashboard::ui::style::{KEY, MEMBERS, Mark, PLAIN};
+use crate::diagnose::signals::Signal;
 use crate::diagnose::{Finding, FindingKind, Layer, Pane, worst_problem_of};
 use crate::model::log::Cause;
 use crate::model::{MemberId, MemberKey, MemberState, MemberView, NamedMember, Part, Sentence};
@@ -48,7 +50,7 @@ fn fit_name(members: &[MemberView], label: &str, columns: u16) -> String {
 pub fn names_width(state: &State) -> u16 {
     let members = &state.shown.view.members;
     let max = if members.iter().all(|m| m.name.is_empty()) { 34 } else { MAX_NAME_WIDTH };
-    members.iter().map(|m| width(&m.label().into())).max().unwrap_or(0).clamp(4, max)
+    members.iter().map(|m| width(&m.label().into())).max().unwrap_or(0).clamp(5, max)
 }
 
 /// Renders a sentence: members in their colours, keys and commands in bold.
@@ -97,6 +99,8 @@ pub fn is_defragmenting(state: &State, m: &MemberView) -> bool {
 }
 
 fn problem_label(finding: &Finding) -> &'static str {
+    let signal = finding.signal.as_ref().and_then(|(name, ..)| find_signal(name));
+    let is_latency = signal.is_some_and(Signal::is_latency);
     match (finding.kind, finding.cause, finding.layer) {
         (FindingKind::Alarm(kind), ..) => kind.as_str(),
         (FindingKind::Fragmentation, ..) => "fragmented",
@@ -104,6 +108,9 @@ fn problem_label(finding: &Finding) -> &'static str {
         (_, Some(Cause::SlowDisk), _) => "slow disk",
         (_, Some(Cause::DiskFull), _) => "disk space",
         (.., Some(Layer::Process)) => "process",
+        (.., Some(Layer::Disk)) if is_latency => "slow disk",
+        (.., Some(Layer::Network)) if is_latency => "slow network",
+        (.., Some(Layer::Requests)) if is_latency => "slow calls",
         (.., Some(Layer::Disk)) => "disk",
         (.., Some(Layer::Cpu)) => "high CPU",
         (.., Some(Layer::Memory)) => "memory",

@@ -88,7 +88,9 @@ impl TimeChart<'_> {
 
         let plot = Rect { x: inner.x + LABEL_WIDTH + 1, width: self.axis.columns, ..inner };
         let [from, to] = self.axis.end_labels(state);
-        let bottom = Rect { x: plot.x - 1, y: plot.bottom(), width: plot.width + 1, height: 1 };
+        // In a narrow chart, the caption needs the columns below the labels.
+        let indent = if area.width < 50 { 0 } else { LABEL_WIDTH };
+        let bottom = Rect { x: inner.x + indent, y: inner.bottom(), width: inner.width - indent, height: 1 };
         let caption = self.captions.into_iter().map(|text| spans![" ", text, " "]);
         let room = bottom.width.saturating_sub(to_u16(from.len() + to.len() + 4));
         surface.render(muted(first_fitting(caption, room)).centered(), bottom);
@@ -106,17 +108,26 @@ impl TimeChart<'_> {
     }
 }
 
-/// Returns the top of a scale. It has a least value, so that noise does not fill a chart.
+/// Returns the top of a scale. It has a minimum, so that noise does not fill a chart.
 fn round_up(value: f64, unit: Unit) -> f64 {
     let value = match unit {
         Unit::Bytes | Unit::BytesPerSecond => return value.max(1_024.0).log2().ceil().exp2(),
+        Unit::AgeSeconds => {
+            // The middle of the scale is a whole number of minutes, hours or days too.
+            let unit = [86_400.0, 3_600.0].into_iter().find(|unit| value > *unit).unwrap_or(60.0);
+            return (value / unit / 2.0).ceil().max(1.0) * 2.0 * unit;
+        }
         Unit::Seconds => value.max(0.01),
         Unit::Share | Unit::Cores => value.max(0.2),
         Unit::PerSecond => value.max(10.0),
         _ => value.max(2.0),
     };
     let power = 10_f64.powf(value.log10().floor());
-    [1.0, 2.0, 4.0, 6.0].map(|n| n * power).into_iter().find(|top| *top >= value).unwrap_or(10.0 * power)
+    [1.0, 2.0, 3.0, 4.0, 6.0, 8.0]
+        .map(|n| n * power)
+        .into_iter()
+        .find(|top| *top >= value)
+        .unwrap_or(10.0 * power)
 }
 
 pub fn tick_label(value: f64, unit: Unit) -> String {

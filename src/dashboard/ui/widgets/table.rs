@@ -13,10 +13,11 @@ use crate::dashboard::state::frame::ClickTarget;
 use crate::dashboard::state::list::{RowKey, SortColumn};
 use crate::dashboard::state::queries::list_rows::{ListRow, ShownRows};
 use crate::dashboard::ui::style::{CURSOR, MUTED, PLAIN, SELECTED};
-use crate::dashboard::ui::surface::Surface;
+use crate::dashboard::ui::surface::{Surface, text_columns};
 use crate::dashboard::ui::text::keys::key;
 use crate::dashboard::ui::text::lines::{
-    IntoLine, StyledLine, first_fitting, fit, fit_middle, is_empty, muted, spans, to_u16, width, wrap_to,
+    IntoLine, StyledLine, first_fitting, fit, fit_middle, is_empty, join_fitting, muted, spans, to_u16,
+    width, wrap_to,
 };
 
 /// With one space between two columns, their titles would read as one.
@@ -39,6 +40,8 @@ pub struct Column<'a, R> {
     min: Option<u16>,
     /// The width without a cut. With `None`, the cells are measured.
     whole: Option<u16>,
+    /// Shorter cells move no other column.
+    least: u16,
     /// The column takes free room up to this width.
     max: u16,
     alignment: Alignment,
@@ -67,7 +70,7 @@ impl<'a, R: 'a> Column<'a, R> {
     ) -> Self {
         let (min, whole) = (Some(*widths.start()), Some(*widths.end()));
         let (title, cell) = (title.into_line(), Box::new(cell));
-        Self { title, cell, rank, min, whole, max: 0, alignment: Alignment::Left, sort: None }
+        Self { title, cell, rank, min, whole, least: 0, max: 0, alignment: Alignment::Left, sort: None }
     }
 
     /// Lets the column cut its texts at their ends, down to `min` columns.
@@ -85,6 +88,10 @@ impl<'a, R: 'a> Column<'a, R> {
         }
     }
 
+    pub fn at_least(self, least: u16) -> Self {
+        Self { least, ..self }
+    }
+
     pub fn grow_to(self, max: u16) -> Self {
         Self { max, ..self }
     }
@@ -96,7 +103,7 @@ impl<'a, R: 'a> Column<'a, R> {
     /// Returns the least and the whole width.
     fn measure(&self, rows: &[&R]) -> [u16; 2] {
         let cells = rows.iter().map(|row| width(&(self.cell)(row, u16::MAX)));
-        let whole = self.whole.unwrap_or_else(|| cells.fold(width(&self.title), u16::max));
+        let whole = self.whole.unwrap_or_else(|| cells.fold(width(&self.title).max(self.least), u16::max));
         [self.min.unwrap_or(whole).min(whole), whole]
     }
 
@@ -152,7 +159,7 @@ fn fit_columns<'a, R: 'a>(
 
 pub struct TablePane<'a, R> {
     pub title: StyledLine,
-    /// Stands at the right end of the title, unless some rows are hidden.
+    /// Stands at the right end of the title, after the number of hidden rows.
     pub note: StyledLine,
     pub columns: Vec<Column<'a, R>>,
     pub list: ShownRows<'a, R>,
@@ -161,7 +168,8 @@ pub struct TablePane<'a, R> {
     pub footnotes: Vec<StyledLine>,
     /// Old values are muted.
     pub is_old: fn(&State, &R) -> bool,
-    key: Option<fn(&R) -> Option<RowKey>>,
+    /// With `None`, a click selects no row.
+    pub key: Option<fn(&R) -> Option<RowKey>>,
 }
 
 impl<'a, R> TablePane<'a, R> {
@@ -221,7 +229,8 @@ impl<'a, R> TablePane<'a, R> {
         let heading_rows = if has_headings { heading_rows.min(height - 1) } else { 0 };
         let visible = self.visible_rows(state, height - heading_rows);
 
-        let note = describe_hidden(&visible, &self.list).map_or(self.note, IntoLine::into_line);
+        let notes = [spans![describe_hidden(&visible, &self.list)], self.note];
+        let note = join_fitting(notes, "   ", text_columns(area).saturating_sub(width(&self.title) + 1));
         let inner = surface.pane(area, self.title, note);
         let [head, body, foot] =
             inner.layout(&Layout::vertical([Length(heading_rows), Fill(1), Length(footnote_rows)]));

@@ -13,7 +13,6 @@ use crate::diagnose::readings::Reading;
 use crate::diagnose::signals::{Subject, all_signals};
 use crate::diagnose::{MemberKey, Unit};
 use crate::model::MemberId;
-use crate::model::metrics::quantity::Quantity;
 
 /// A cell has two values, as a braille pattern has two columns of dots.
 const PER_CELL: u16 = 2;
@@ -32,6 +31,8 @@ pub struct TimeAxis<'a> {
     /// The last cell ends at this time. It moves by whole cells, so that few cells are redrawn.
     end: Timestamp,
     cell: Duration,
+    /// The times in the labels. They do not depend on the width, so they are equal in all charts.
+    ends: [Timestamp; 2],
     pub columns: u16,
 }
 
@@ -95,11 +96,19 @@ impl<'a> TimeAxis<'a> {
         let end = (data.display_time.as_millisecond().div_euclid(step) + 1) * step;
         let end = Timestamp::from_millisecond(end).unwrap_or(data.display_time);
         let cell = Duration::from_millis(cell);
-        Self { history: data.history(), readings: &data.readings, cursor: None, end, cell, columns }
+        let ends = [data.display_time.checked_sub(span).unwrap_or(end), data.display_time];
+        Self { history: data.history(), readings: &data.readings, cursor: None, end, cell, ends, columns }
     }
 
     pub fn cursor_column(&self) -> Option<u16> {
         Some(u16::try_from(self.half_cell(self.cursor?)).ok()? / PER_CELL)
+    }
+
+    /// Returns the last values up to the time on screen.
+    pub fn current<'v>(&self, values: &'v [Option<f64>]) -> &'v [Option<f64>] {
+        let end =
+            self.cursor_column().map_or(values.len(), |x| usize::from((x + 1) * PER_CELL)).min(values.len());
+        &values[end.saturating_sub(values.len() / 6)..end]
     }
 
     /// Returns the times of both ends as text.
@@ -109,7 +118,7 @@ impl<'a> TimeAxis<'a> {
             300..TWO_DAYS => "%H:%M",
             _ => "%d %b %H:%M",
         };
-        [self.time_at(0), self.end].map(|at| state.format_time(at, format))
+        self.ends.map(|at| state.format_time(at, format))
     }
 
     /// Returns the owner and the subject of each series in the chart of a member.
@@ -150,12 +159,6 @@ impl<'a> TimeAxis<'a> {
     /// Returns the highest value of a signal in each half cell.
     pub fn values(&self, id: MemberId, signal: &str, valid_for: Duration) -> Values {
         peaks(self.periods(id, signal).into_iter().map(|periods| self.highest(periods, valid_for)))
-    }
-
-    /// Returns the highest value of a signal on the whole axis.
-    pub fn peak_of(&self, id: MemberId, signal: &str) -> Option<Quantity> {
-        let periods = self.periods(id, signal).into_iter().flatten();
-        periods.filter(|period| period.to >= self.time_at(0)).map(Period::highest).reduce(Quantity::max)
     }
 
     fn span(&self) -> Duration {
@@ -240,6 +243,7 @@ mod tests {
 
     fn axis() -> TimeAxis<'static> {
         TimeAxis {
+            ends: [Timestamp::MIN; 2],
             readings: &[],
             history: Box::leak(Box::default()),
             cursor: None,

@@ -233,8 +233,11 @@ fn operation_from_a_file_is_shown_with_short_names() {
     let plan = crate::testing::defrag_plan(&view, &PlanRequest::Defragment(options));
     let past: PastOperation = serde_json::from_value(serde_json::json!(plan)).unwrap();
     assert_eq!(past.title, "Defragmentation of cp2.example.com");
-    assert_eq!(state_with(view.clone()).shown.plain_text(&past.title), "Defragmentation of cp2");
+    assert_eq!(
+        past.title.clone().with_short_names(&state_with(view.clone()).shown.view),
+        "Defragmentation of cp2"
+    );
     view.members.remove(1);
     view.members[0].name = "cp1.example.com".into();
-    assert_eq!(state_with(view).shown.plain_text(&past.title), "Defragmentation of cp2");
+    assert_eq!(past.title.with_short_names(&state_with(view).shown.view), "Defragmentation of cp2");
 }

@@ -89,7 +89,7 @@ pub fn log_table(state: &State) -> TablePane<'_, MemberView> {
     let lag = move |m: &MemberView| {
         let lag = m.lag.or(m.status.as_ref().map(|status| status.raft_applied_index.behind(head)));
         // An old index shows what the member may have missed, but not that it is up to date.
-        value(lag.filter(|lag| *lag > 0 || m.state.is_responding()).map(thousands))
+        crate::dashboard::ui::panes::members::lag(lag.filter(|lag| *lag > 0 || m.state.is_responding()))
     };
     let index = |of: fn(&MemberStatus) -> RaftIndex| {
         move |m: &MemberView| value(m.status.as_ref().map(|s| thousands(of(s).0)))
@@ -114,7 +114,7 @@ pub fn pages_table(state: &State, area: Rect) -> TablePane<'_, MemberView> {
     name_column.title = spans![""];
     let columns = vec![
         name_column,
-        bar_column(state, 10..=10),
+        bar_column(state, 10),
         Column::right("", 0, describe_sizes),
         Column::sized("", 0, 0..=50, |m, columns| describe_last_event(state, m, columns)),
     ];

@@ -116,7 +116,10 @@ fn health(state: &State, m: &MemberView) -> Vec<Field> {
         ));
     }
     fields.push(("role", role(state, m)));
-    fields.push(("applied", value(status.and_then(|s| Some(thousands(s.known_applied_index()?.0))))));
+    fields.push((
+        "applied",
+        mute_if_old(m, value(status.and_then(|s| Some(thousands(s.known_applied_index()?.0))))),
+    ));
     // etcd also lists each alarm as an error.
     let errors =
         status.into_iter().flat_map(|s| &s.errors).filter(|e| Alarm::from_status_error(e.raw()).is_none());
@@ -163,7 +166,10 @@ fn identity(state: &State, m: &MemberView) -> Vec<Field> {
     ]);
     fields.extend(list(&m.other_endpoints).map(|others| ("also at", others.into())));
     let no_alarms = value(status.filter(|_| !state.shown.view.is_from_prometheus).map(|_| "none"));
-    fields.push(("alarms", list(&m.alarms).map_or(no_alarms, |alarms| styled(alarms, CRITICAL))));
+    fields.push((
+        "alarms",
+        list(&m.alarms).map_or(mute_if_old(m, no_alarms), |alarms| styled(alarms, CRITICAL)),
+    ));
     fields
 }
 
@@ -176,6 +182,10 @@ fn certificate(state: &State, m: &MemberView) -> Option<StyledLine> {
         left => format!("valid for {}", age(left.unsigned_abs())),
     };
     Some(warn_if(certificate.expires_soon(now), text.into()))
+}
+
+fn mute_if_old(m: &MemberView, value: StyledLine) -> StyledLine {
+    if m.state.is_responding() { value } else { muted(value) }
 }
 
 /// Returns `None` instead of an empty text.

@@ -2,7 +2,7 @@
 
 use itertools::{Itertools, iproduct};
 
-use super::super::{no_space, press, state, text};
+use super::super::{no_space, pane, press, state, text};
 use crate::dashboard::state::State;
 use crate::diagnose::{Finding, RuleId};
 use crate::model::{ClusterEvidence, Severity, Verdict, VerdictKind};
@@ -80,37 +80,37 @@ fn each_screen_has_whole_short_names_and_no_other_form() {
             assert_eq!(s.overlay.is_some(), keys.parse::<u8>().is_err(), "{keys}");
             let shown = text(&mut s, width, height);
             let words = shown.split(|c: char| !c.is_ascii_alphanumeric() && c != '-').collect_vec();
-            assert!(named.iter().all(|i| words.contains(&short[*i])), "{keys}:\n{shown}");
+            // A heading can take two rows.
+            let is_wrapped = |name: &str| {
+                let parts = name.split_at(name.rfind('-').unwrap() + 1);
+                matches!(keys, "2" | "3") && words.contains(&parts.0) && words.contains(&parts.1)
+            };
+            let is_named = |i: &usize| words.contains(&short[*i]) || is_wrapped(short[*i]);
+            assert!(named.iter().all(is_named), "{keys}:\n{shown}");
             // A change of the members needs the full name.
             assert!(keys.contains("m ") || !full.iter().any(|name| shown.contains(name)), "{keys}:\n{shown}");
             let mut cut_words = shown.split_whitespace().filter(|word| word.contains('…'));
-            assert!(!cut_words.any(|word| word.starts_with(&short[0][..4])), "{keys}:\n{shown}");
+            assert!(!cut_words.any(|word| word.starts_with(&short[0][..5])), "{keys}:\n{shown}");
         }
     }
 }
 
 #[test]
-fn findings_move_no_pane_and_have_one_row_each() {
+fn findings_move_no_table_and_fill_their_pane() {
     for ((full, _), (width, height)) in iproduct!(CLUSTERS, SIZES) {
         let view = with_names(cluster_without_findings(3), full);
         let [none, one, many] =
             [0, 1, 12].map(|count| text(&mut with_findings(&view, count, Severity::Warning), width, height));
-        for title in ["STATE", "★ leader", "RAFT INDEX", "▂ reclaimable", "ALARMS"] {
-            assert!(none.contains(title), "{none}");
-        }
-        let last = none.lines().position(|line| line.contains("ALARMS")).unwrap();
         for shown in [&one, &many] {
-            assert_eq!(shown.lines().collect_vec()[4..=last], none.lines().collect_vec()[4..=last]);
-            assert_eq!(
-                shown.lines().positions(|line| line.contains("problem 00")).collect_vec(),
-                [1],
-                "{shown}"
-            );
+            for title in ["Storage", "Alarms"] {
+                assert_eq!(pane(shown, title), pane(&none, title));
+            }
+            assert!(shown.lines().nth(1).unwrap().contains("problem 00"), "{shown}");
             assert_eq!(shown.matches("repair it").count(), 1, "{shown}");
-            assert!(shown.contains(" writes/s") && shown.contains(" fsync"), "{shown}");
+            assert!(shown.contains(" Writes ") && shown.contains(" WAL fsync "), "{shown}");
         }
-        assert_eq!(many.matches(" lasts").count(), if height == 24 { 1 + 2 } else { 1 + 5 }, "{many}");
-        assert!(many.contains("e shows all 12") && many.contains("  all members"), "{many}");
+        assert!(pane(&many, "Findings").iter().all(|row| row.contains(" lasts on ")), "{many}");
+        assert!(many.contains("e all 12"), "{many}");
         if full == AWS_NAMES {
             insta::assert_snapshot!(format!("many_findings_{width}x{height}"), many);
         }
@@ -124,7 +124,7 @@ fn notes_push_out_no_chart() {
         let mut states = [0, 12].map(|count| with_findings(&view, count, Severity::Note));
         for height in 20..=50 {
             let [none, many] = states.each_mut().map(|s| text(s, 120, height));
-            for chart in ["\n writes/s", "\n fsync p99", "\n db size", "━"] {
+            for chart in [" Writes ", " WAL fsync ", " DB size ", "━"] {
                 assert_eq!(many.contains(chart), none.contains(chart), "{none}{many}");
             }
         }

@@ -68,7 +68,7 @@ fn is_edge(logs: &RaftLogDiagram, previous: &RaftLogRow, row: &RaftLogRow) -> bo
     row.index <= logs.settled_index && pairs.any(|(a, b)| a.entry.is_some() != b.entry.is_some())
 }
 
-/// The entries of term 1 create the cluster, so the first election is no news.
+/// The entries of term 1 create the cluster, so the first election is not shown as a change.
 fn is_new_term(previous: &RaftLogRow, row: &RaftLogRow) -> bool {
     let (Some(old), Some(new)) = (previous.committed(), row.committed()) else { return false };
     entries_between(previous, row) == 0 && old.term.0 > 1 && old.term < new.term
