@@ -1,6 +1,6 @@
 //! All keys, from the table of actions.
 
-use itertools::Itertools;
+use itertools::{EitherOrBoth, Itertools};
 use ratatui::layout::Rect;
 
 use super::window::page_keys;
@@ -45,7 +45,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface, scroll: u16) {
         let half = columns / 2 - 1;
         let left = lines(state, &[Screens, Move, Lab, Replay], half);
         let both = left.into_iter().zip_longest(lines(state, &[Change, Display, Program], half));
-        both.map(|pair| pair.or_default()).map(|(left, right)| spans![pad(left, half + 2), right]).collect()
+        both.map(EitherOrBoth::or_default).map(|(left, right)| spans![pad(left, half + 2), right]).collect()
     } else {
         lines(state, &[Change, Screens, Move, Display, Lab, Program, Replay], columns)
     };

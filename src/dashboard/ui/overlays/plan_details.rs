@@ -48,8 +48,7 @@ pub fn lines(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine
     steps.extend(total.map(|total| muted(format!("  all steps: {}", about(total)))));
     let commands = plan.steps.iter().map(|step| &step.etcdctl).dedup();
     let commands = commands.flat_map(|command| wrap_step(&StepRow::Command(command.clone()), columns));
-    let meanings =
-        StepKind::explanations(|kind| plan.steps.iter().any(|s| s.action.kind() == *kind)).into_iter();
+    let meanings = StepKind::explanations(|kind| plan.steps.iter().any(|s| s.action.kind() == *kind));
     let meanings =
         meanings.flat_map(|entry| hang("  ", format!("{}: {}", entry.term, entry.meaning), columns));
     sections([
@@ -65,7 +64,7 @@ pub fn lines(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine
 /// Wraps a row of a list of steps to `columns`.
 pub(super) fn wrap_step(step: &StepRow, columns: u16) -> Vec<StyledLine> {
     let command = match step {
-        StepRow::Text(text) => return hang("  ", &*printable(&text.to_string()), columns),
+        StepRow::Text(text) => return hang("  ", &*printable(text), columns),
         StepRow::Command(command) => format!("$ {}", printable(command)),
         StepRow::Link(url) => (*url).to_owned(),
     };

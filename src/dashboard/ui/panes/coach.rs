@@ -60,7 +60,7 @@ const fn is_over(coach: &CoachView) -> bool {
 }
 
 pub fn change_lines(state: &State, change: &CoachEvent, columns: u16) -> Vec<StyledLine> {
-    hang(muted(state.format_time(change.at, "%H:%M:%S ")), change.line.to_string(), columns)
+    hang(muted(state.format_time(change.at, "%H:%M:%S ")), &change.line, columns)
 }
 
 /// Returns each text with its rank. Lower ranks are more important.

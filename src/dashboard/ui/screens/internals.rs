@@ -33,7 +33,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     }
     match state.shown.coach.as_ref().and_then(|coach| coach.diagram.as_ref()) {
         None | Some(Diagram::Logs(_)) if state.scroll > 0 && leases::rows(state) > 0 => {
-            leases::draw_page(state, area, surface)
+            leases::draw_page(state, area, surface);
         }
         None => draw_cluster(state, area, surface),
         Some(Diagram::Logs(logs)) => draw_with_raft_log(state, area, surface, logs),

@@ -18,6 +18,7 @@ use crate::dashboard::ui::text::values::find_signal;
 use crate::dashboard::ui::widgets::grid::{MEDIUM, WIDE, beside, is_compact, spare_rows, stack};
 use crate::diagnose::signals::{Signal, names};
 use crate::diagnose::{Finding, FindingKind, Pane, SizeThreshold};
+use crate::model::MemberView;
 use crate::ops::journal::operation::Operation;
 use crate::ops::plan::PlanRequest;
 
@@ -151,7 +152,7 @@ fn draw_tables(state: &State, grid: &Grid, surface: &mut Surface) {
     ];
     let name = title(
         "Storage",
-        state.shown.view.members.iter().filter_map(|m| m.db_size()).max().map(|s| s.to_string()),
+        state.shown.view.members.iter().filter_map(MemberView::db_size).max().map(|s| s.to_string()),
     );
     let mut table = members::table(state, name, columns);
     table.note = spans![storage::size_legend()];
@@ -182,7 +183,7 @@ fn draw_charts(
     let mut rows = vec![upper, lower];
     match (own, recovery_plan::shown_plan(state)) {
         (Some(own), _) if !own.is_running() && is_result_cut(own) => {
-            operation::draw_result(state, lower, surface, own)
+            operation::draw_result(state, lower, surface, own);
         }
         // The user takes part in a change of members.
         (Some(own), _)
@@ -236,7 +237,7 @@ fn draw_chart_rows(
                 charts::draw_db_size(state, *area, surface, largest, SizeThreshold::None);
             }
             (names::RESPONSE_TIME, Some(progress)) => {
-                charts::draw_latency_of_others(state, *area, surface, progress)
+                charts::draw_latency_of_others(state, *area, surface, progress);
             }
             _ => charts::draw_signal(state, *area, surface, find_signal(name)?),
         }

@@ -1,5 +1,6 @@
 //! Values as text. A value has the colour of its own number, on every screen.
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use super::lines::{StyledLine, muted, spans, styled};
@@ -32,7 +33,7 @@ pub fn find_signal(name: &str) -> Option<&'static Signal> {
 }
 
 /// Returns the text of a number with its colour, and two columns for its mark.
-pub fn judged(signal: &Signal, number: f64, text: String) -> StyledLine {
+pub fn judged(signal: &Signal, number: f64, text: impl Display) -> StyledLine {
     let is_stall = signal.stall.is_some_and(|limit| number >= limit);
     let (symbol, style) =
         match if is_stall { Some(Severity::Critical) } else { signal.limits.severity(number) } {

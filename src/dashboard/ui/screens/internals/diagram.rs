@@ -81,16 +81,16 @@ fn with_role(state: &State, name: &str) -> StyledLine {
 /// The stages of one put on each member, and its entry in the WAL.
 fn write_lines(state: &State, write: &WriteDiagram) -> Vec<StyledLine> {
     let heading = ["", "1 PROPOSED", "2 IN ITS WAL", "3 COMMITTED", "4 APPLIED"].map(muted);
-    let stage = |time: Option<u64>, length: u16| {
+    let cell = |time: Option<u64>, length: u16| {
         let Some(time) = time else { return pad(marked(Mark::Waiting, ""), length) };
         let text = marked(Mark::Ok, tenths_of_seconds(time) + " ");
         spans![text.clone(), repeat("─", length.saturating_sub(width(&text)), FRAME)]
     };
     let members = write.members.iter().map(|m| {
         let name = spans![with_role(state, &m.name), m.is_delayed.then(|| muted(", delayed"))];
-        let proposed = (write.leader.as_ref() == Some(&m.name)).then(|| stage(Some(0), STAGE_COLUMNS));
-        let [logged, committed] = [m.logged_after, m.committed_after].map(|time| stage(time, STAGE_COLUMNS));
-        [name, spans![proposed], logged, committed, stage(m.applied_after, 0)]
+        let proposed = (write.leader.as_ref() == Some(&m.name)).then(|| cell(Some(0), STAGE_COLUMNS));
+        let [logged, committed] = [m.logged_after, m.committed_after].map(|time| cell(time, STAGE_COLUMNS));
+        [name, spans![proposed], logged, committed, cell(m.applied_after, 0)]
     });
     let mut lines = align([heading].into_iter().chain(members));
     lines.push(match (&write.leader, write.describe_answer()) {

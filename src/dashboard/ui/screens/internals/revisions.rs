@@ -105,10 +105,9 @@ fn sentences(state: &State, line: RevisionRange, columns: u16) -> Vec<Vec<Styled
     // Without a known compact revision, the text must name that condition.
     let is_unsure = zone == RevisionZone::Readable && line.compact_revision.is_none();
     let unless = if is_unsure { ", unless it was compacted" } else { "" };
-    for (call, result) in [
-        ("watch from", line.describe_watch(at).to_string()),
-        ("read at", line.describe_read(zone).to_string()),
-    ] {
+    for (call, result) in
+        [("watch from", line.describe_watch(at)), ("read at", line.describe_read(zone).to_string())]
+    {
         let text = format!("{POINTER} A {call} {} {result}{unless}.", format_revision(at));
         texts.push(warn_if(zone == RevisionZone::Compacted, text.into()));
     }

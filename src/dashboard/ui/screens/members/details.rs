@@ -80,7 +80,7 @@ fn process(state: &State, m: &MemberView, columns: u16) -> Vec<Section> {
             vec![("HOST".into(), fields([("unknown", "run etcdtop on the host of this member")], columns))]
         }
         Some(Err(reason)) => {
-            vec![("THIS HOST".into(), fields([("unknown", <&str>::from(*reason))], columns))]
+            vec![("THIS HOST".into(), fields([("unknown", *reason)], columns))]
         }
         Some(Ok(host)) => vec![
             ("THIS HOST".into(), fields(host.disk_rows(), columns)),
