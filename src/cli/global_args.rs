@@ -154,6 +154,9 @@ pub struct GlobalArgs {
     /// Use ASCII characters only
     #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub ascii: Option<String>,
+    /// Use the mouse in the dashboard; hold shift to select text
+    #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub mouse: Option<String>,
     /// Record the dashboard into a new file; `etcdtop record` works without a screen
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     #[serde(skip)]

@@ -31,7 +31,7 @@ const CLEAR_TEXT_WARNING: &str = "the password goes over plain http, so others o
     Use https://, or accept this with --insecure-transport";
 /// A wrong value of these settings in a variable or in the config file must not stop a job.
 const DISPLAY_SETTINGS: &[&str] =
-    &["theme", "color", "ascii", "notifications", "interval", "metrics_interval"];
+    &["theme", "color", "ascii", "mouse", "notifications", "interval", "metrics_interval"];
 
 /// Loads the settings of one cluster.
 /// Fails if a value or a file is unusable, or if two sources contradict each other.
@@ -451,6 +451,7 @@ impl SettingsReader<'_> {
             theme: self.value("theme", "auto", parse_choice)?,
             color: self.value("color", "auto", parse_choice)?,
             ascii: self.ascii()?,
+            mouse: self.value("mouse", "false", parse_switch)?,
             notifications: self.value("notifications", "true", parse_switch)?,
             log_file: self.path("log_file")?,
             snapshot_dir: self.path("snapshot_dir")?,

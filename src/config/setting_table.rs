@@ -80,6 +80,7 @@ pub static SETTINGS: &[Setting] = &[
     setting("theme"),
     global("color"),
     global("ascii"),
+    global("mouse"),
     global("notifications"),
     global("log_file"),
     global("output"),

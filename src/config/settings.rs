@@ -152,6 +152,7 @@ pub struct Settings {
     pub color: Sourced<ColorChoice>,
     pub theme: Sourced<ThemeName>,
     pub ascii: Sourced<bool>,
+    pub mouse: Sourced<bool>,
     /// The terminal shows the progress of an operation and a notification at its end.
     pub notifications: Sourced<bool>,
     pub log_file: Option<Sourced<PathBuf>>,

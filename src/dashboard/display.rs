@@ -46,7 +46,7 @@ impl DisplayOptions {
         Ok(Self {
             keymap: keymap(settings)?,
             style: DisplayStyle { theme: settings.theme.value, background, colors, symbols },
-            mouse: false,
+            mouse: settings.mouse.value,
         })
     }
 }

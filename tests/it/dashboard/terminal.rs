@@ -177,6 +177,24 @@ fn dashboard_reacquires_the_terminal_after_sigstop() {
 }
 
 #[test]
+fn setting_turns_the_mouse_on() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = dir.path().join("c.toml").display().to_string();
+    std::fs::write(&config, "mouse = true\n").unwrap();
+    for (flags, env, is_on) in [
+        (vec![], vec![], false),
+        (vec!["--mouse"], vec![], true),
+        (vec![], vec![("ETCDTOP_MOUSE", "true")], true),
+        (vec!["--config", &config], vec![], true),
+        (vec!["--config", &config, "--mouse=false"], vec![], false),
+    ] {
+        let p = Pty::with_env(80, 24, &[&["--endpoints", "127.0.0.1:1"], &flags[..]].concat(), &env);
+        p.wait("UNREACHABLE");
+        assert_eq!(String::from_utf8_lossy(&p.bytes()).contains("\x1b[?1000h"), is_on, "{flags:?} {env:?}");
+    }
+}
+
+#[test]
 fn resized_terminal_is_redrawn() {
     let mut p = Pty::etcdtop(120, 40, &["--endpoints", "127.0.0.1:1"]);
     p.wait("UNREACHABLE");
