@@ -155,7 +155,7 @@ fn set_interval(state: &mut State, next: Option<Duration>) {
 
 fn next_theme(state: &mut State) {
     let (theme, name) = match state.display.style.theme {
-        ThemeName::Auto if state.display.style.background == Background::Light => (ThemeName::Dark, "dark"),
+        ThemeName::Auto if state.display.style.background != Background::Dark => (ThemeName::Dark, "dark"),
         ThemeName::Auto | ThemeName::Dark => (ThemeName::Light, "light"),
         ThemeName::Light => (ThemeName::Colorblind, "colorblind"),
         ThemeName::Colorblind => (ThemeName::Mono, "mono"),

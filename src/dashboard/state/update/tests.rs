@@ -5,7 +5,8 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use super::*;
-use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo};
+use crate::config::ThemeName;
+use crate::dashboard::state::dashboard_state::{Background, DisplayStyle, SessionInfo};
 use crate::dashboard::state::keymap::ACTIONS;
 use crate::dashboard::state::list::{ListId, RowKey};
 use crate::dashboard::state::overlay::Overlay;
@@ -59,6 +60,20 @@ fn selection_moves_to_the_first_row_if_its_member_is_removed() {
     press(&mut s, "G");
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(healthy(2)))));
     assert_eq!(s.members().position, 0);
+}
+
+#[test]
+fn first_theme_after_auto_is_dark_unless_the_terminal_is_dark() {
+    for (background, theme) in [
+        (Background::Unknown, ThemeName::Dark),
+        (Background::Light, ThemeName::Dark),
+        (Background::Dark, ThemeName::Light),
+    ] {
+        let mut s = state();
+        s.display.style = DisplayStyle { theme: ThemeName::Auto, background, ..DisplayStyle::default() };
+        press(&mut s, "t");
+        assert_eq!(s.display.style.theme, theme, "{background:?}");
+    }
 }
 
 #[test]
