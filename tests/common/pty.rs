@@ -183,6 +183,13 @@ impl Pty {
         std::thread::sleep(KEY_PAUSE);
     }
 
+    /// Changes the size and types one key, with no pause between the two.
+    pub fn key_after_resize(&mut self, key: &str, columns: u16, rows: u16) {
+        std::thread::sleep(self.key_pause);
+        self.resize(columns, rows);
+        self.process.write(key).unwrap();
+    }
+
     /// Causes a fault and types one key. etcdtop is stopped meanwhile, so it gets the key before it can notice the fault.
     pub fn key_after_fault(&mut self, key: &str, fault: impl FnOnce()) {
         send(self.pid(), Signal::STOP);

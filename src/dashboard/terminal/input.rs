@@ -9,7 +9,7 @@ use crossterm::event::{
 use futures_util::FutureExt;
 use futures_util::stream::{SelectAll, StreamExt, select_all};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::termios::{QueueSelector, tcflush};
+use rustix::termios::{OptionalActions, QueueSelector, tcflush, tcgetattr, tcsetattr};
 use tokio::time::timeout_at;
 
 use super::background::{ReplyFilter, time_left_for_reply};
@@ -84,10 +84,27 @@ impl TerminalInput {
 
     async fn next_message(&mut self) -> Option<Message> {
         loop {
-            if let Some(msg) = message(self.events.next().await?.ok()?) {
+            let event = self.events.next().await?.ok()?;
+            if matches!(event, Event::Resize(..)) {
+                report_unread_again();
+            }
+            if let Some(msg) = message(event) {
                 return Some(msg);
             }
         }
+    }
+}
+
+/// epoll reports new input only once, and crossterm 0.29 drops that report if it comes together with SIGWINCH.
+/// Linux reports unread input again whenever the modes of the terminal are set.
+///
+/// The feature `use-dev-tty` is no way out: with it, `EventStream` never has a second event ready, so the keys
+/// that arrived together could not be told from typed ones.
+fn report_unread_again() {
+    let stdin = rustix::stdio::stdin();
+    // A closed terminal has no input.
+    if let Ok(modes) = tcgetattr(stdin) {
+        let _ = tcsetattr(stdin, OptionalActions::Now, &modes);
     }
 }
 

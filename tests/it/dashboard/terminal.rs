@@ -210,6 +210,18 @@ fn resized_terminal_is_redrawn() {
     assert!(p.exit().success());
 }
 
+/// Only some of the keys arrive together with the signal.
+#[test]
+fn key_right_after_a_resize_does_not_wait_for_the_next_key() {
+    let mut p = Pty::etcdtop(120, 40, &["--endpoints", "127.0.0.1:1"]);
+    p.wait("UNREACHABLE");
+    for round in 1..=30 {
+        let (key, is_open) = if round % 2 == 1 { ("?", true) } else { ("\x1b", false) };
+        p.key_after_resize(key, 120 + round, 40);
+        p.wait_until("the effect of the key", |s| s.contains("Keys (") == is_open);
+    }
+}
+
 #[test]
 fn no_color_disables_color_and_dumb_terminal_is_an_error() {
     let mut p = Pty::with_env(80, 24, &["--endpoints", "127.0.0.1:1"], &[("NO_COLOR", "1")]);
