@@ -196,15 +196,13 @@ fn large_file_with_little_data_gives_a_warning_with_its_memory() {
 }
 
 #[test]
-fn reclaimable_space_of_an_earlier_poll_is_an_upper_limit() {
+fn reclaimable_space_of_an_earlier_poll_comes_with_its_period_and_the_current_value() {
     let mut history = ClusterHistory::default();
     history.push(&changed(|v| sizes(v, 0, 1_000, 200, 2_048)));
     let view = changed(|v| sizes(v, 0, 1_000, 400, 2_048));
     let all = findings_after(&view, &history, Sources::default());
-    assert!(
-        all.iter().any(|f| f.line() == "up to 80% of the db size is reclaimable on m1 (800 MiB)"),
-        "{all:?}"
-    );
+    let line = all.iter().find(|f| f.key.rule.as_str() == "fragmented").unwrap().line();
+    assert!(["80%", "15 min", "800 MiB", "600 MiB"].iter().all(|value| line.contains(value)), "{line}");
 }
 
 #[test]

@@ -42,7 +42,7 @@ fn compaction_defragmentation_and_snapshot_each_have_an_effect() {
     let mut p = etcd.pty(80, 24, &args, &[]);
     wait_for_sizes(&p, "history and free pages", |_, in_use, size| in_use > 30.0 && size > 2.0 * in_use);
     assert!(String::from_utf8_lossy(&p.bytes()).contains("[##########..........] 41 MiB of 82 MiB"));
-    p.wait_words("reclaimable next press c: compact");
+    p.wait_words("next press c: compact");
     p.wait("1/3  Press c");
     run_plan(&mut p, "c", "lab", "Compaction");
     p.wait("2/3  Press D");

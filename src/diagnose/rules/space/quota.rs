@@ -380,6 +380,19 @@ fn is_quota_reached_by_free_pages(input: &Evidence<'_>) -> bool {
     })
 }
 
+/// `peak` is the result of [`max_reclaimable`] for `m`, the worst of `member_count` members.
+fn describe_reclaimable(m: &MemberView, peak: Bytes, member_count: usize, place: Part) -> Sentence {
+    let now = m.db_size().zip(m.in_use()).map_or(peak, |(size, in_use)| size.saturating_sub(in_use));
+    // Writes have used some of the free pages since, and the panes show only the rest.
+    if now.share_of(peak) < 0.98 {
+        return sentence!("up to {} of the db size was reclaimable in the last 15 min{}", Part::VALUE, place)
+            .with_detail(" ", sentence!("({peak}, now {now})"));
+    }
+    let start = if member_count > 1 { "up to " } else { "" };
+    sentence!("{}{} of the db size is reclaimable{}", start, Part::VALUE, place)
+        .with_detail(" ", sentence!("({now})"))
+}
+
 /// One finding for all members, because one rolling defragmentation fixes it.
 fn fragmentation(input: &Evidence<'_>, found: &mut FindingCollector) {
     if is_quota_reached_by_free_pages(input) {
@@ -401,12 +414,7 @@ fn fragmentation(input: &Evidence<'_>, found: &mut FindingCollector) {
     over.sort_by(|a, b| a.0.total_cmp(&b.0));
     let Some((in_use, m, free)) = over.first() else { return };
     let place = Part::place(view, over.iter().map(|(_, m, _)| *m));
-    // Between two compactions, the bars show less free space than this peak.
-    let free_now = m.status.as_ref().and_then(|s| Some(m.db_size()?.saturating_sub(s.db_size_in_use?)));
-    let is_peak = over.len() > 1 || free_now.is_some_and(|now| now.share_of(*free) < 0.98);
-    let start = if is_peak { "up to " } else { "" };
-    let line = sentence!("{}{} of the db size is reclaimable{}", start, Part::VALUE, place.clone())
-        .with_detail(" ", sentence!("({free})"));
+    let line = describe_reclaimable(m, *free, over.len(), place.clone());
     let all_healthy = view.healthy_voter_count() == view.voter_count();
     let next = match over.len() {
         _ if m.learner => {
