@@ -1,8 +1,10 @@
 //! Clients that write, so that the lab has something to show.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
@@ -39,7 +41,7 @@ pub enum LoadKind {
 #[derive(Debug, Default)]
 pub struct Load {
     pub(crate) kind: LoadKind,
-    _task: JoinSet<()>,
+    _tasks: JoinSet<()>,
 }
 
 /// The API server compacts every five minutes. Here it happens more often, so that the user sees it.
@@ -66,43 +68,57 @@ impl Load {
             LoadKind::Kubernetes | LoadKind::Operator { is_hot: true, .. } => 30,
             LoadKind::Steady { per_second, .. } => per_second,
         };
-        let task =
-            write_keys(cluster.dialer().clone(), cluster.endpoints(), kind, per_second, compact_interval);
-        Self { kind, _task: JoinSet::from_iter([task]) }
+        // Each API server uses its own member, so the others go on while one member stalls.
+        let clients = if kind == LoadKind::Kubernetes {
+            cluster.endpoints().into_iter().map(|endpoint| vec![endpoint]).collect()
+        } else {
+            vec![cluster.endpoints()]
+        };
+        let write_interval = Duration::from_secs(1) * u32::try_from(clients.len()).unwrap_or(1) / per_second;
+        let keys = Arc::new(Mutex::new(KeyGenerator::new(kind, compact_interval)));
+        let tasks = clients.into_iter().map(|endpoints| {
+            write_keys(cluster.dialer().clone(), endpoints, write_interval, Arc::clone(&keys))
+        });
+        Self { kind, _tasks: tasks.collect() }
     }
 }
 
 async fn write_keys(
     dialer: Dialer,
     endpoints: Vec<Endpoint>,
-    kind: LoadKind,
-    per_second: u32,
-    compact_interval: Duration,
+    write_interval: Duration,
+    keys: Arc<Mutex<KeyGenerator>>,
 ) {
-    let mut keys = KeyGenerator { kind, random: 0x9e37_79b9_7f4a_7c15, step: 0 };
-    let mut compacted_at = Instant::now();
-    let mut last_round = None;
-    let mut ticks = interval(Duration::from_secs(1) / per_second);
+    let mut ticks = interval(write_interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // After an error, the next member is used.
     for endpoint in endpoints.iter().cycle() {
         if let Ok(connection) = dialer.connect(endpoint).await {
             loop {
                 ticks.tick().await;
-                let Ok(revision) = keys.write(&connection).await else { break };
-                if kind == LoadKind::Kubernetes && compacted_at.elapsed() > compact_interval {
-                    compacted_at = Instant::now();
-                    // Compact to the revision of the last round, as the API server does.
-                    // The next round repairs a failure.
-                    if let Some(revision) = last_round.replace(revision) {
-                        let _ = connection.compact(&permit(), revision, LIMIT).await;
-                    }
+                if write_next_key(&connection, &keys).await.is_err() {
+                    break;
                 }
             }
         }
         // Without space or quorum, hundreds of refused puts per second would not be realistic.
         sleep(RETRY_INTERVAL).await;
     }
+}
+
+/// Holds the lock during no call, because the other clients must not wait for this member.
+async fn write_next_key(connection: &Connection, keys: &Mutex<KeyGenerator>) -> Result<(), EtcdError> {
+    let (key, value, expired_key) = keys.lock().await.next_write();
+    let revision = connection.put(&permit(), &key, &value).await?;
+    if let Some(key) = expired_key {
+        connection.delete(&permit(), &key).await?;
+    }
+    let compaction = keys.lock().await.next_compaction(revision);
+    if let Some(revision) = compaction {
+        // The next round repairs a failure.
+        let _ = connection.compact(&permit(), revision, LIMIT).await;
+    }
+    Ok(())
 }
 
 /// Returns whether the clients of the lab write such keys all the time: `lab/7`, `lab/pulse/m1`.
@@ -132,13 +148,31 @@ pub(super) fn operator_object(operator: &str, size: u64) -> (String, Vec<u8>) {
     object("ConfigMap", "operators", &name, operator, size)
 }
 
+/// The requests of all clients of a [`Load`].
 struct KeyGenerator {
     kind: LoadKind,
     random: u64,
     step: u64,
+    compact_interval: Duration,
+    compacted_at: Instant,
+    last_round: Option<Revision>,
 }
 
 impl KeyGenerator {
+    fn new(kind: LoadKind, compact_interval: Duration) -> Self {
+        let random = 0x9e37_79b9_7f4a_7c15;
+        Self { kind, random, step: 0, compact_interval, compacted_at: Instant::now(), last_round: None }
+    }
+
+    /// Returns the revision of the last round if a compaction is due, as the API server does.
+    fn next_compaction(&mut self, current: Revision) -> Option<Revision> {
+        if self.kind != LoadKind::Kubernetes || self.compacted_at.elapsed() <= self.compact_interval {
+            return None;
+        }
+        self.compacted_at = Instant::now();
+        self.last_round.replace(current)
+    }
+
     /// xorshift64 is good enough to spread keys and sizes, and gives the same numbers in every run.
     const fn random(&mut self, below: u64) -> u64 {
         self.random ^= self.random << 13;
@@ -147,7 +181,8 @@ impl KeyGenerator {
         self.random % below
     }
 
-    async fn write(&mut self, connection: &Connection) -> Result<Revision, EtcdError> {
+    /// Returns the key and the value of a put, and a key to delete after it.
+    fn next_write(&mut self) -> (String, Vec<u8>, Option<String>) {
         self.step += 1;
         let is_kubernetes = self.kind == LoadKind::Kubernetes;
         let choice = if is_kubernetes { self.random(10) } else { 0 };
@@ -176,12 +211,9 @@ impl KeyGenerator {
                 object("ConfigMap", "kube-system", &name, "helm", 300 + self.random(8_000))
             }
         };
-        let revision = connection.put(&permit(), &key, &value).await?;
         // Events are deleted after a while.
-        if (7..9).contains(&choice) && self.step > 2_000 {
-            return connection.delete(&permit(), &event(self.step - 2_000).0).await;
-        }
-        Ok(revision)
+        let has_expired_event = (7..9).contains(&choice) && self.step > 2_000;
+        (key, value, has_expired_event.then(|| event(self.step - 2_000).0))
     }
 
     fn value(&mut self, size: u64) -> Vec<u8> {

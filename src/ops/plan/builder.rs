@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -30,6 +31,8 @@ pub struct PlanInput {
     /// See [`Plan::endpoints`].
     pub endpoints: String,
     pub defragmentations: DefragmentationHistory,
+    /// The lab adds this time to each defragmentation.
+    pub defrag_delay: Option<Duration>,
     /// The last snapshot of this cluster that is known on this host.
     pub last_snapshot: Option<Timestamp>,
     pub last_snapshot_file: Option<PathBuf>,

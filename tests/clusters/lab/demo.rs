@@ -1,8 +1,12 @@
 //! `make demo`: each key that README.md names has a visible effect.
 
+use etcdtop::lab::{Load, LoadKind};
+
 use super::sandbox::choose;
 use crate::common::pty::Pty;
+use crate::common::wait_for_async;
 use crate::support::capacity::reserve_blocking;
+use crate::support::cluster::TestCluster;
 use crate::support::wrapped_etcd::WrappedEtcd;
 
 /// The size in use and the db size of each member on the Overview, in MiB.
@@ -67,4 +71,16 @@ fn compaction_defragmentation_and_snapshot_each_have_an_effect() {
     p.wait("DEMO  Done.");
     p.keys("q");
     assert!(p.exit().success());
+}
+
+/// With a single client, all writes would stop while its member is defragmented.
+#[tokio::test(flavor = "multi_thread")]
+async fn load_of_the_demo_writes_through_each_member() {
+    let cluster = TestCluster::new().await;
+    let _load = Load::start(&cluster, LoadKind::Kubernetes);
+    let has_puts = |member| {
+        let is_put = |line: &str| line.starts_with("grpc_server_started_total{grpc_method=\"Put\"");
+        cluster.metrics(member).is_some_and(|text| text.lines().any(|l| is_put(l) && !l.ends_with(" 0")))
+    };
+    wait_for_async("puts through each member", || (0..3).all(has_puts).then_some(())).await;
 }

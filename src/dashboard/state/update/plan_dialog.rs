@@ -145,6 +145,7 @@ fn evidence(state: &State) -> PlanInput {
         probes: operations.probes.clone(),
         findings: findings.iter().chain(ended_findings).cloned().chain(diagnoser.hidden_findings()).collect(),
         defragmentations: diagnoser.history.defragmentations.clone(),
+        defrag_delay: state.session.demo.and_then(|guide| guide.defrag_delay),
         cluster_name: state.session.cluster_name(view.cluster_id),
         endpoints: state.session.endpoints.clone(),
         test_key: state.session.proof_key.clone(),

@@ -10,6 +10,7 @@ use crate::dashboard::state::dashboard_state::{Background, DisplayStyle, Session
 use crate::dashboard::state::keymap::ACTIONS;
 use crate::dashboard::state::list::{ListId, RowKey};
 use crate::dashboard::state::overlay::Overlay;
+use crate::dashboard::state::panes::demo::DemoGuide;
 use crate::dashboard::state::{Key, Keymap, Screen};
 use crate::model::cluster::event::EventKind;
 use crate::model::{ClusterEvidence, Endpoint, MemberState};
@@ -74,6 +75,19 @@ fn first_theme_after_auto_is_dark_unless_the_terminal_is_dark() {
         press(&mut s, "t");
         assert_eq!(s.display.style.theme, theme, "{background:?}");
     }
+}
+
+#[test]
+fn forecast_in_the_demo_includes_the_delay_of_the_lab() {
+    let stalls = |delay| {
+        let mut s = state_with(healthy(3));
+        s.session.demo = Some(DemoGuide::new(delay));
+        press(&mut s, "D");
+        let Some(Overlay::Plan(dialog)) = s.overlay else { panic!("{:?}", s.overlay) };
+        dialog.plan.steps.iter().filter_map(|step| Some(step.forecast?.time)).collect::<Vec<_>>()
+    };
+    let delay = Duration::from_secs(3);
+    assert_eq!(stalls(Some(delay)), [stalls(None)[0] + delay; 3]);
 }
 
 #[test]

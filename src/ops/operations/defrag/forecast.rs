@@ -71,6 +71,15 @@ impl StallForecast {
         }
     }
 
+    /// Adds a time that does not depend on the size, unless a measurement has it already.
+    #[must_use]
+    pub fn with_delay(self, delay: Duration) -> Self {
+        if self.is_measured() && self.time >= delay {
+            return self;
+        }
+        Self { time: self.time.saturating_add(delay), in_use: None, source: ForecastSource::SlowDisk }
+    }
+
     pub fn from_size(in_use: Bytes) -> Self {
         Self {
             time: seconds(bytes_to_copy(in_use) / USUAL_RATE),
@@ -208,6 +217,14 @@ mod tests {
             (vec![yesterday], Some(Duration::from_millis(500)), "43 to 173 s, slow disk"),
         ] {
             assert_eq!(StallForecast::new(&member(2_000), &past, slow_sync).to_string(), expected);
+        }
+    }
+
+    #[test]
+    fn delay_is_not_added_to_a_measurement_that_has_it() {
+        for (measured, expected) in [(100, 3_100), (3_700, 3_700)] {
+            let forecast = StallForecast::from_step(Duration::from_millis(measured), MIN_SIZE);
+            assert_eq!(forecast.with_delay(Duration::from_secs(3)).time.as_millis(), expected);
         }
     }
 

@@ -344,6 +344,7 @@ impl<'a> PlanBuilder<'a> {
         for m in targets {
             let Some(id) = m.id else { continue };
             let forecast = StallForecast::new(m, &past, find_slow_sync(self.input, m));
+            let forecast = self.input.defrag_delay.map_or(forecast, |delay| forecast.with_delay(delay));
             let title = sentence!("defragment {}", *m);
             let etcdctl = etcdctl_for_member(&self.input.view, id, "defrag");
             self.plan.steps.push(Step {
