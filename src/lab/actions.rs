@@ -106,6 +106,8 @@ impl SlotAssignment {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LabAction {
     Put,
+    /// Compact with etcdctl. Unlike a plan of etcdtop, that writes no lock, so the revision stays.
+    CompactByHand,
     DeleteReports,
     /// Disarm all alarms with etcdctl, which asks no questions.
     DisarmByHand,
@@ -253,6 +255,7 @@ impl LabAction {
         let member = slots.name(self.member());
         let (title, command): (&str, &str) = match self {
             Self::Put => ("put a key", "$ etcdctl put lab/hello world"),
+            Self::CompactByHand => ("compact with etcdctl", "$ etcdctl compaction <current revision>"),
             Self::DeleteReports => ("delete the old reports", "$ etcdctl del --prefix lab/reports/"),
             Self::DisarmByHand => ("disarm the alarm with etcdctl", "$ etcdctl alarm disarm"),
             Self::RaiseQuota => (

@@ -84,9 +84,17 @@ impl LabSession {
         let scenario = options.scenario;
         let slots = SlotAssignment::assign(scenario.cluster.members, options.seed);
         let (version, launcher) = (options.version.clone(), options.launcher.clone());
-        let controller = LabController::start(&scenario.cluster, version, launcher, slots.clone()).await?;
+        let mut controller =
+            LabController::start(&scenario.cluster, version, launcher, slots.clone()).await?;
+        let mut faults = scenario.faults;
+        // If the dashboard saw these writes, it would show them as the load of an idle cluster.
+        if let [InjectedFault::Seed, later @ ..] = faults {
+            let seeded = Box::pin(controller.inject_fault(InjectedFault::Seed)).await;
+            seeded.map_err(SandboxError::host("cannot write the first keys"))?;
+            faults = later;
+        }
         let coach = Coach::new(scenario, slots, options.mystery);
-        Self::spawn(controller, coach, scenario.faults)
+        Self::spawn(controller, coach, faults)
     }
 
     /// Makes a sandbox of a running cluster.

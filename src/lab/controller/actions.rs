@@ -22,6 +22,7 @@ impl LabController {
                 self.run_etcdctl(&["put", "lab/hello", "world"]).await?;
                 Ok("lab/hello was written".into())
             }
+            LabAction::CompactByHand => self.compact_by_hand().await,
             LabAction::DeleteReports => {
                 let deleted = self.run_etcdctl(&["del", "--prefix", "lab/reports/"]).await?;
                 Ok(format!("{} reports were deleted", deleted.trim()))

@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::parts::LabController;
+use crate::etcd::lab_client::LIMIT;
 use crate::lab::actions::MemberSlot;
 use crate::lab::clients::fill_data::{self, WAIT_TIMEOUT, retry};
 use crate::lab::clients::load::{Load, LoadKind, permit};
@@ -58,6 +59,12 @@ impl LabController {
         let member = &self.cluster.members()[self.slots.index(slot)];
         self.run_etcdctl_at(&member.client.to_string(), &["put", key, value]).await?;
         Ok(format!("{key} is now {value}"))
+    }
+
+    pub(super) async fn compact_by_hand(&self) -> ActionResult<String> {
+        let revision = self.connect().await?.status(LIMIT).await?.revision;
+        self.run_etcdctl(&["compaction", &revision.0.to_string()]).await?;
+        Ok(format!("the revisions before {} were compacted", revision.0))
     }
 
     /// Without a value, the key is deleted.

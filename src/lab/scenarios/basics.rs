@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use crate::lab::actions::InjectedFault::{MakeLeader, Run, Seed, ShowDiagram, Slow, Write};
 use crate::lab::actions::LabAction::{
-    CutOff, Elect, Hang, Kill, Put, PutKey, PutMany, RepairNetwork, Restart, Resume, ShutDown, Start,
-    StartLockHolder, StopLockHolder, TracePut,
+    CompactByHand, CutOff, Elect, Hang, Kill, Put, PutKey, PutMany, RepairNetwork, Restart, Resume, ShutDown,
+    Start, StartLockHolder, StopLockHolder, TracePut,
 };
 use crate::lab::actions::MemberSlot::{A, B, C};
 use crate::lab::actions::{DiagramKind, LOCK_TTL, PRICE_KEY};
@@ -35,7 +35,7 @@ static TOUR: Scenario = Scenario {
         let is_compacted = lab.now.compact_revision.is_some();
         require(is_compacted, "nothing was compacted yet, or it shows in a few seconds")
     }],
-    offers: &[One(Put), One(Elect(B)), Each(ShutDown), Each(Start)],
+    offers: &[One(Put), One(Elect(B)), Each(ShutDown), Each(Start), One(CompactByHand)],
     observed: observed_in_tour,
     ..scenario!("tour")
 };

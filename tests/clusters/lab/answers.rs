@@ -525,3 +525,13 @@ fn describe_coach(coach: &CoachView) -> String {
     parts.extend((!recent.is_empty()).then(|| format!("last: {}", recent.join(", then "))));
     parts.join("; ")
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tour_has_its_keys_before_the_dashboard_starts() {
+    let _reservation = reserve(3).await;
+    let options = session_options(find("tour").unwrap(), NEWEST, &program());
+    let session = LabSession::start(&options).await.unwrap();
+    let mut client = etcd_client::Client::connect([session.endpoints[0].to_string()], None).await.unwrap();
+    assert_eq!(client.get("any", None).await.unwrap().header().unwrap().revision(), 101);
+    session.stop().await;
+}

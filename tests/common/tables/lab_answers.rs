@@ -1,10 +1,10 @@
 //! A right and a wrong answer for each scenario. The tests play them, and `docs/reference/scenarios.md` lists them.
 
 use etcdtop::lab::actions::LabAction::{
-    AddLearner, AddVoter, CutOff, DeleteKey, DeleteReports, DestroyAllDisks, DestroyDisk, Diagnose,
-    DisarmByHand, Elect, Kill, Put, PutKey, PutMany, RecoverQuorum, Remove, Renew, RepairNetwork, Restart,
-    Shop, ShutDown, Start, StartAll, StartLockHolder, StopLockHolder, StopOperator, StopReader, TracePut,
-    Upgrade, UpgradeCheck, WakeConsumer,
+    AddLearner, AddVoter, CompactByHand, CutOff, DeleteKey, DeleteReports, DestroyAllDisks, DestroyDisk,
+    Diagnose, DisarmByHand, Elect, Kill, Put, PutKey, PutMany, RecoverQuorum, Remove, Renew, RepairNetwork,
+    Restart, Shop, ShutDown, Start, StartAll, StartLockHolder, StopLockHolder, StopOperator, StopReader,
+    TracePut, Upgrade, UpgradeCheck, WakeConsumer,
 };
 use etcdtop::lab::actions::MemberSlot::{A, B, C};
 use etcdtop::lab::actions::{COLOR_KEY, LabAction, MemberSlot, PRICE_KEY, SHORT_KEY, ShopRequest};
@@ -74,8 +74,9 @@ static ANSWERS: &[ScenarioAnswers] = &[
             RunAction(Put),
             RunAction(Start(C)),
             WaitForGoal,
-            Compact(10),
-            Read("A compaction adds no revision"),
+            RunAction(CompactByHand),
+            // The 100 first keys and the two puts have raised the revision.
+            Read("stayed at 103"),
         ],
         wrong: &[RunAction(Put), WaitForGoal, Compact(10)],
         is_wrong_refused: false,
