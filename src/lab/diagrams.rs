@@ -45,6 +45,7 @@ pub(super) struct LabDiagrams {
     task: JoinSet<()>,
     tracer: WriteTracer,
     traced_puts: u32,
+    sales: txn::PendingSales,
 }
 
 impl LabDiagrams {
@@ -58,6 +59,7 @@ impl LabDiagrams {
             diagram,
             task: JoinSet::new(),
             traced_puts: 0,
+            sales: txn::PendingSales::default(),
         }
     }
 
@@ -92,7 +94,7 @@ impl LabDiagrams {
             [MemberSlot::A, MemberSlot::B, MemberSlot::C].map(|s| all.borrow()[self.slots.index(s)].clone());
         match kind {
             DiagramKind::Write => _ = self.task.spawn(self.tracer.clone().observe(all)),
-            DiagramKind::Txn => _ = self.task.spawn(txn::observe_stock(all, diagram)),
+            DiagramKind::Txn => _ = self.task.spawn(txn::observe_stock(all, diagram, self.sales.clone())),
             DiagramKind::Reads => _ = self.task.spawn(observe_reads([a, c], diagram)),
             DiagramKind::History => _ = self.task.spawn(observe_history(a, diagram)),
             DiagramKind::Leases => _ = self.task.spawn(observe_leases(all, diagram)),
@@ -111,7 +113,13 @@ impl LabDiagrams {
     }
 
     pub(super) async fn send_as_shop(&self, shop: usize, request: ShopRequest) -> ActionResult<String> {
-        txn::send_request(&self.members.subscribe(), &self.diagram, shop, request).await
+        let result =
+            txn::send_request(&self.members.subscribe(), &self.diagram, &self.sales, shop, request).await;
+        if result.is_err() {
+            // A sale that never reaches the WAL would give its shop to a later write.
+            self.sales.lock().await.clear();
+        }
+        result
     }
 
     pub(super) fn set_keep_alives(&self, is_renewed: bool) {

@@ -1,7 +1,10 @@
 //! Two shops that sell from one stock, and the writes of all clients to that key.
 //! The WAL has each request, and the history of the key says which ones have changed it.
 
+use std::sync::Arc;
+
 use itertools::Itertools;
+use tokio::sync::Mutex;
 use tokio::time::sleep;
 
 use super::member::{DiagramSender, INTERVAL, ObservedMembers, find_leader};
@@ -18,8 +21,27 @@ use crate::snapshot::{PutCondition, WalPut, WalTail};
 const FIRST_STOCK: i64 = 10;
 const MAX_WRITES: usize = 100;
 
+/// A write that a shop has sent. The WAL does not name the client.
+#[derive(Debug)]
+pub(super) struct Sale {
+    shop: &'static str,
+    condition: PutCondition,
+    value: String,
+}
+
+/// The sales that are not in the diagram yet, oldest first.
+pub(super) type PendingSales = Arc<Mutex<Vec<Sale>>>;
+
+/// Removes the oldest sale that can be this put, and returns its shop.
+fn take_shop(sales: &mut Vec<Sale>, put: &WalPut) -> Option<String> {
+    let at =
+        sales.iter().position(|sale| sale.condition == put.condition && sale.value == put.value.raw())?;
+    Some(sales.remove(at).shop.into())
+}
+
 /// Fills the stock, which both shops read. Then it follows the writes.
-pub(super) async fn observe_stock(members: ObservedMembers, diagram: DiagramSender) {
+pub(super) async fn observe_stock(members: ObservedMembers, diagram: DiagramSender, sales: PendingSales) {
+    sales.lock().await.clear();
     let (mut applied, first) = loop {
         if let Some((leader, connection)) = find_leader(&members).await
             && let Some((status, _)) = leader.status().await
@@ -49,7 +71,9 @@ pub(super) async fn observe_stock(members: ObservedMembers, diagram: DiagramSend
             applied = put.index;
             let revision = find_revision(&put, new.as_slice(), &history.changes, last_revision);
             last_revision = revision.unwrap_or(last_revision);
-            let write = StockWrite { index: put.index, condition: put.condition, value: put.value, revision };
+            let shop = take_shop(&mut *sales.lock().await, &put);
+            let write =
+                StockWrite { index: put.index, condition: put.condition, value: put.value, revision, shop };
             change(&diagram, |txn| {
                 txn.writes.push(write);
                 txn.writes.drain(..txn.writes.len().saturating_sub(MAX_WRITES));
@@ -95,6 +119,7 @@ fn find_revision(put: &WalPut, later: &[WalPut], changes: &[KeyChange], after: R
 pub(super) async fn send_request(
     members: &ObservedMembers,
     diagram: &DiagramSender,
+    sales: &PendingSales,
     shop: usize,
     request: ShopRequest,
 ) -> ActionResult<String> {
@@ -103,6 +128,7 @@ pub(super) async fn send_request(
     let name = SHOPS[shop];
     let read = txn.shops[shop];
     let rest = read.stock.saturating_sub(1).to_string();
+    let sale = |condition| Sale { shop: name, condition, value: rest.clone() };
     match request {
         ShopRequest::Read => {
             let found = leader.read_text(STOCK_KEY, Consistency::Linearizable).await?;
@@ -112,10 +138,12 @@ pub(super) async fn send_request(
             Ok(format!("{name} has read {stock} with mod_revision {}", mod_revision.0))
         }
         ShopRequest::Put => {
+            sales.lock().await.push(sale(PutCondition::Always));
             leader.put_with_long_timeout(&permit(), STOCK_KEY, &rest).await?;
             Ok(format!("{name} has put {rest}, and got OK"))
         }
         ShopRequest::Txn => {
+            sales.lock().await.push(sale(PutCondition::ModRevision(read.mod_revision)));
             let has_succeeded =
                 leader.put_if_unchanged(&permit(), STOCK_KEY, &rest, read.mod_revision).await?;
             Ok(format!("{name} got no error, and succeeded = {has_succeeded}"))
@@ -154,6 +182,21 @@ mod tests {
             value: (value.len() <= 60).then(|| value.into()),
         };
         KeyChange { revision: Revision(revision), put: (!value.is_empty()).then_some(version) }
+    }
+
+    #[test]
+    fn equal_puts_get_their_shops_in_order_and_other_puts_get_none() {
+        let [north, south] = SHOPS;
+        let mut sales = Vec::from(SHOPS.map(|shop| Sale { shop, condition: Always, value: "9".into() }));
+        for (put, shop) in [
+            (wal_put(Always, "10"), None),
+            (wal_put(Always, "9"), Some(north)),
+            (wal_put(ModRevision(Revision(2)), "9"), None),
+            (wal_put(Always, "9"), Some(south)),
+            (wal_put(Always, "9"), None),
+        ] {
+            assert_eq!(take_shop(&mut sales, &put).as_deref(), shop, "{put:?}");
+        }
     }
 
     #[test]

@@ -131,6 +131,9 @@ pub struct StockWrite {
     pub value: UntrustedText,
     /// `None` if the value was not written.
     pub revision: Option<Revision>,
+    /// One of [`SHOPS`]. `None` for the first stock, and for a write of another client.
+    #[serde(default)]
+    pub shop: Option<String>,
 }
 
 impl StockWrite {
