@@ -30,6 +30,8 @@ pub enum Action {
     ShowSignals,
     ShowSizes,
     ShowWriters,
+    /// Only the menu of a lab starts a member.
+    StartInLab,
     /// Has the file, if it is known.
     VerifySnapshot(Option<String>),
 }
@@ -43,7 +45,7 @@ impl Action {
             Self::HashCheck => flags.etcdtop("diagnose --hashkv"),
             Self::MoveLeader(to) => flags.etcdtop(&format!("move-leader {to}")),
             Self::Recover => flags.etcdtop("recover nospace"),
-            Self::Resume | Self::ShowLog => return None,
+            Self::Resume | Self::ShowLog | Self::StartInLab => return None,
             Self::ShowSignals => flags.etcdtop("diagnose --explain"),
             Self::SaveSnapshot => flags.etcdtop("snapshot save"),
             Self::ShowSizes => flags.etcdtop("keys --sizes"),

@@ -272,6 +272,7 @@ pub fn action_of(next: &NextStep) -> Option<ActionId> {
         next_step::Action::ShowSignals => ActionId::Show(Screen::Members),
         next_step::Action::ShowWriters => ActionId::Show(Screen::Load),
         next_step::Action::ShowSizes => ActionId::Show(Screen::Keys),
+        next_step::Action::StartInLab => ActionId::LabMenu,
         next_step::Action::VerifySnapshot(_) => ActionId::Show(Screen::Snapshots),
     })
 }

@@ -58,6 +58,7 @@ fn assert_key_matches_text(next: &NextStep) {
         Some(Action::ShowSignals) => &["compare all signals"],
         Some(Action::ShowSizes) => &["see which keys"],
         Some(Action::ShowWriters) => &["see who writes"],
+        Some(Action::StartInLab) => &["start"],
         Some(Action::VerifySnapshot(_)) => &["verify"],
     };
     let text = next.print(Reader::Dashboard { key: Some("KEY") }, &ConnectionFlags::default()).to_string();

@@ -277,6 +277,7 @@ fn lab_without_a_lesson_offers_faults_repairs_and_diagrams() {
     assert!(!p.wait("A lab").contains("Coach"));
     choose(&mut p, &["m2", "kill m2"]);
     p.wait("DEGRADED");
+    p.wait("press A: start");
     assert_eq!(members(p.pid()).len(), 2);
     choose(&mut p, &["stopped"]);
     let menu = p.wait("Actions on the lab: m2");

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::config::ThemeName;
 use crate::dashboard::state::dashboard_state::{Background, DisplayStyle, SessionInfo};
-use crate::dashboard::state::keymap::ACTIONS;
+use crate::dashboard::state::keymap::{ACTIONS, ActionId, action_of};
 use crate::dashboard::state::list::{ListId, RowKey};
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::panes::demo::DemoGuide;
@@ -88,6 +88,17 @@ fn forecast_in_the_demo_includes_the_delay_of_the_lab() {
     };
     let delay = Duration::from_secs(3);
     assert_eq!(stalls(Some(delay)), [stalls(None)[0] + delay; 3]);
+}
+
+#[test]
+fn step_for_a_dead_member_opens_the_menu_only_in_a_lab() {
+    for (is_lab, action) in [(true, Some(ActionId::LabMenu)), (false, None)] {
+        let mut s = state();
+        s.session.lab = is_lab;
+        let view = with_state(healthy(3), 1, MemberState::Refused, "nothing listens");
+        update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
+        assert_eq!(action_of(&s.shown.findings[0].next), action, "{:#?}", s.shown.findings);
+    }
 }
 
 #[test]

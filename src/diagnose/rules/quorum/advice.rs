@@ -1,6 +1,6 @@
 //! The next step for each state of a member.
 
-use crate::advice::next_step::{Means, NextStep};
+use crate::advice::next_step::{Action, Means, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::rules::data::split;
 use crate::diagnose::rules::network::peer_links::mtu_advice;
@@ -64,6 +64,10 @@ pub fn advise_on_member(
             critical(if is_still_joining(input.view, m) { next } else { next.then(if_hung) })
         }
         MemberState::Hung => critical(read_log.then(if_hung)),
+        MemberState::Refused if input.sources.is_lab => {
+            let start = NextStep::with_action("start the member, if it has its data", Action::StartInLab);
+            critical(start.then(find_cause.only_if("if it exits")))
+        }
         MemberState::Refused => critical(advise_on_refusal(input.view, m)),
         MemberState::Unreachable if input.view.container_of(m).is_some() => critical(find_cause),
         MemberState::Unreachable if input.view.is_from_prometheus => {
