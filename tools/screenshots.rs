@@ -65,10 +65,14 @@ pub fn incident(file: &str) -> Result<()> {
     let file = file.to_str().ok_or_eyre("the file name is not valid UTF-8")?;
     let mut s = Session::start(120, 40, &["lab", "--quota", "16MiB", "--record", file])?;
     s.wait("HEALTHY", 60)?;
+    // The writes are recorded only while the Load screen is open, once in 10 s.
+    s.show("3")?;
     pause(5);
     fill_quota(s.run.pid())?;
+    pause(11);
+    s.show("1")?;
     s.wait("RECOVERY PLAN", 20)?;
-    pause(15);
+    pause(4);
     s.keys("R")?;
     s.wait("f1 details", 10)?;
     s.confirm("lab")?;

@@ -4,4 +4,5 @@ pub(super) mod disabled_reason;
 pub(crate) mod list_rows;
 pub(crate) mod operation_progress;
 pub(crate) mod palette;
+mod step_action;
 pub(crate) mod watched_run;
