@@ -13,9 +13,10 @@ use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::panes::demo::DemoGuide;
 use crate::dashboard::state::{Key, Keymap, Screen};
 use crate::model::cluster::event::EventKind;
+use crate::model::metrics::Histogram;
 use crate::model::{ClusterEvidence, Endpoint, MemberState};
 use crate::recording::RecordingEntry;
-use crate::testing::{healthy, sample_coach_view, solved_coach_view, with_state};
+use crate::testing::{healthy, sample_coach_view, solved_coach_view, test_time, with_state, with_time};
 
 fn state() -> State {
     let look = DisplayStyle::default();
@@ -202,6 +203,32 @@ fn each_change_is_in_the_timeline_once() {
     let lines: Vec<_> = s.shown.timeline.iter().map(|e| e.line.clone()).collect();
     assert_eq!(lines.iter().filter(|l| l.contains("m3 is hung")).count(), 1, "{lines:?}");
     assert!(lines.iter().any(|l| l.contains("m3 is ok (before: hung)")), "{lines:?}");
+}
+
+#[test]
+fn member_with_a_finding_about_its_disk_does_not_flap_in_the_timeline() {
+    let mut s = state();
+    for second in 0..100_u64 {
+        let mut view = with_time(healthy(3), test_time() + Duration::from_secs(second));
+        let now = view.at;
+        for (i, m) in view.members.iter_mut().enumerate() {
+            let count = second * 10;
+            let fast = if i == 1 { 0 } else { count };
+            m.metrics_at = Some(now);
+            m.metrics_mut().wal_fsync =
+                Some(Histogram { buckets: vec![(0.004, fast), (2.0, count), (f64::INFINITY, count)] });
+        }
+        match second {
+            60 | 70 | 80 => view.members[1].state = MemberState::Slow,
+            75 => view.members[2].state = MemberState::Slow,
+            99 => view.members[1].state = MemberState::Hung,
+            _ => {}
+        }
+        update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
+    }
+    let changes = s.shown.timeline.iter().filter(|event| event.kind == EventKind::Member);
+    let seconds: Vec<_> = changes.map(|event| event.at.duration_since(test_time()).as_secs()).collect();
+    assert_eq!(seconds, [75, 76, 99], "{:#?}", s.shown.timeline);
 }
 
 #[test]

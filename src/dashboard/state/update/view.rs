@@ -11,13 +11,17 @@ use jiff::SignedDuration;
 use super::{follow_up, list};
 use crate::advice::next_step::NextStep;
 use crate::dashboard::state::State;
+use crate::diagnose::signals::names;
 use crate::diagnose::{
-    self, Diagnosis, Finding, FindingChange, FindingKey, LatestSnapshot, LifeStage, RuleId, Sources,
+    self, Diagnosis, Finding, FindingChange, FindingKey, LatestSnapshot, Layer, LifeStage, MemberKey, RuleId,
+    Sources,
 };
 use crate::model::cluster::event::{EventKind, diff_views, starts_with_reason};
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
 use crate::model::units::age;
-use crate::model::{ClusterEvidence, ClusterView, Event, Sentence, Severity, UntrustedText, sentence};
+use crate::model::{
+    ClusterEvidence, ClusterView, Event, MemberState, Sentence, Severity, UntrustedText, sentence,
+};
 use crate::ops::newest_good_snapshot;
 
 pub(super) const MAX_EVENTS: usize = 1_000;
@@ -86,6 +90,7 @@ pub(super) fn on_view(state: &mut State, mut evidence: Arc<ClusterEvidence>) {
             _ => {}
         }
     }
+    events.retain(|event| !is_explained_slowness(event, &before, &evidence, &findings));
     for event in maintenance::defragmentation_events(&state.shown, &evidence) {
         add_event(state, event);
     }
@@ -119,6 +124,27 @@ pub(super) fn on_view(state: &mut State, mut evidence: Arc<ClusterEvidence>) {
     }
     state.shown.verdict = verdict;
     follow_up::on_view(state);
+}
+
+/// Returns whether the event is a change between ok and slow, of a member whose delays have a finding.
+/// Such a member changes with almost every poll. The finding has the events for the start and the end.
+fn is_explained_slowness(
+    event: &Event,
+    before: &ClusterView,
+    now: &ClusterView,
+    findings: &[Finding],
+) -> bool {
+    let Some((old, new)) = event.member.and_then(|id| before.member(id).zip(now.member(id))) else {
+        return false;
+    };
+    let explains_delays = |f: &Finding| {
+        let is_about_delays = f.layer.is_some_and(|layer| layer < Layer::Raft)
+            || f.signal.as_ref().is_some_and(|(name, _)| *name == names::RESPONSE_TIME);
+        is_about_delays && f.is_problem() && f.members.contains(&MemberKey::of(new))
+    };
+    event.kind == EventKind::Member
+        && [old, new].iter().all(|m| matches!(m.state, MemberState::Ok | MemberState::Slow))
+        && findings.iter().flat_map(Finding::parts).any(explains_delays)
 }
 
 fn hung_mount_note(hung: &UntrustedText) -> Finding {
