@@ -17,7 +17,7 @@ use crate::dashboard::state::frame::ClickTarget;
 use crate::dashboard::state::keymap::{ACTIONS, Action, Group, action};
 use crate::dashboard::state::panes::fleet::FleetAccess;
 use crate::dashboard::state::screen::{SCREENS, Screen};
-use crate::dashboard::state::{ActionId, DashboardMode, State, action_of};
+use crate::dashboard::state::{ActionId, DashboardMode, State};
 use crate::model::cluster::verdict::assess_cluster;
 use crate::model::{MemberState, VerdictKind};
 
@@ -65,7 +65,7 @@ fn helpful_actions(state: &State) -> Vec<&'static Action> {
     let (main_keys, other_keys) = keys.split_at(keys.len().min(MAIN_KEYS));
     // The keys for the daily work keep their places.
     let next = finding
-        .and_then(|f| action_of(&worst_finding::current_steps(state, f).0))
+        .and_then(|f| state.step_action(&worst_finding::current_steps(state, f).0))
         .filter(|id| is_incident || !main_keys.contains(id));
     let of_finding = next.into_iter().chain(is_incident.then_some(ActionId::Explain)).filter_map(action);
     let of_replay = ACTIONS.iter().filter(|a| a.group == Group::Replay && state.mode.has_recorded_data());

@@ -5,15 +5,18 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use super::*;
-use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo};
-use crate::dashboard::state::keymap::ACTIONS;
+use crate::config::ThemeName;
+use crate::dashboard::state::dashboard_state::{Background, DisplayStyle, SessionInfo};
+use crate::dashboard::state::keymap::{ACTIONS, ActionId, action_of};
 use crate::dashboard::state::list::{ListId, RowKey};
 use crate::dashboard::state::overlay::Overlay;
+use crate::dashboard::state::panes::demo::DemoGuide;
 use crate::dashboard::state::{Key, Keymap, Screen};
 use crate::model::cluster::event::EventKind;
+use crate::model::metrics::Histogram;
 use crate::model::{ClusterEvidence, Endpoint, MemberState};
 use crate::recording::RecordingEntry;
-use crate::testing::{healthy, sample_coach_view, solved_coach_view, with_state};
+use crate::testing::{healthy, sample_coach_view, solved_coach_view, test_time, with_state, with_time};
 
 fn state() -> State {
     let look = DisplayStyle::default();
@@ -59,6 +62,44 @@ fn selection_moves_to_the_first_row_if_its_member_is_removed() {
     press(&mut s, "G");
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(healthy(2)))));
     assert_eq!(s.members().position, 0);
+}
+
+#[test]
+fn first_theme_after_auto_is_dark_unless_the_terminal_is_dark() {
+    for (background, theme) in [
+        (Background::Unknown, ThemeName::Dark),
+        (Background::Light, ThemeName::Dark),
+        (Background::Dark, ThemeName::Light),
+    ] {
+        let mut s = state();
+        s.display.style = DisplayStyle { theme: ThemeName::Auto, background, ..DisplayStyle::default() };
+        press(&mut s, "t");
+        assert_eq!(s.display.style.theme, theme, "{background:?}");
+    }
+}
+
+#[test]
+fn forecast_in_the_demo_includes_the_delay_of_the_lab() {
+    let stalls = |delay| {
+        let mut s = state_with(healthy(3));
+        s.session.demo = Some(DemoGuide::new(delay));
+        press(&mut s, "D");
+        let Some(Overlay::Plan(dialog)) = s.overlay else { panic!("{:?}", s.overlay) };
+        dialog.plan.steps.iter().filter_map(|step| Some(step.forecast?.time)).collect::<Vec<_>>()
+    };
+    let delay = Duration::from_secs(3);
+    assert_eq!(stalls(Some(delay)), [stalls(None)[0] + delay; 3]);
+}
+
+#[test]
+fn step_for_a_dead_member_opens_the_menu_only_in_a_lab() {
+    for (is_lab, action) in [(true, Some(ActionId::LabMenu)), (false, None)] {
+        let mut s = state();
+        s.session.lab = is_lab;
+        let view = with_state(healthy(3), 1, MemberState::Refused, "nothing listens");
+        update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
+        assert_eq!(action_of(&s.shown.findings[0].next), action, "{:#?}", s.shown.findings);
+    }
 }
 
 #[test]
@@ -162,6 +203,32 @@ fn each_change_is_in_the_timeline_once() {
     let lines: Vec<_> = s.shown.timeline.iter().map(|e| e.line.clone()).collect();
     assert_eq!(lines.iter().filter(|l| l.contains("m3 is hung")).count(), 1, "{lines:?}");
     assert!(lines.iter().any(|l| l.contains("m3 is ok (before: hung)")), "{lines:?}");
+}
+
+#[test]
+fn member_with_a_finding_about_its_disk_does_not_flap_in_the_timeline() {
+    let mut s = state();
+    for second in 0..100_u64 {
+        let mut view = with_time(healthy(3), test_time() + Duration::from_secs(second));
+        let now = view.at;
+        for (i, m) in view.members.iter_mut().enumerate() {
+            let count = second * 10;
+            let fast = if i == 1 { 0 } else { count };
+            m.metrics_at = Some(now);
+            m.metrics_mut().wal_fsync =
+                Some(Histogram { buckets: vec![(0.004, fast), (2.0, count), (f64::INFINITY, count)] });
+        }
+        match second {
+            60 | 70 | 80 => view.members[1].state = MemberState::Slow,
+            75 => view.members[2].state = MemberState::Slow,
+            99 => view.members[1].state = MemberState::Hung,
+            _ => {}
+        }
+        update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
+    }
+    let changes = s.shown.timeline.iter().filter(|event| event.kind == EventKind::Member);
+    let seconds: Vec<_> = changes.map(|event| event.at.duration_since(test_time()).as_secs()).collect();
+    assert_eq!(seconds, [75, 76, 99], "{:#?}", s.shown.timeline);
 }
 
 #[test]

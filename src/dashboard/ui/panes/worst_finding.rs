@@ -3,7 +3,7 @@
 use crate::advice::next_step::{Action, NextStep, Reader};
 use crate::dashboard::state::queries::operation_progress::shown_defragmentations;
 use crate::dashboard::state::queries::watched_run::WatchedRun;
-use crate::dashboard::state::{ActionId, State, action_of};
+use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::style::Mark;
 use crate::dashboard::ui::text::keys::{key, possible_key};
 use crate::dashboard::ui::text::lines::{
@@ -99,7 +99,7 @@ pub fn current_steps(state: &State, finding: &Finding) -> (NextStep, Option<Stri
         .filter(|m| finding.members.is_empty() || finding.members.contains(&MemberKey::of(m)));
     let has_log = members.any(|m| view.log_of(m).is_some());
     let next = if has_log { finding.next.clone().with_log_screen() } else { finding.next.clone() };
-    let key = action_of(&next)
+    let key = state.step_action(&next)
         .filter(|id| *id != ActionId::Show(state.screen))
         .and_then(|id| possible_key(state, id));
     (next, key)

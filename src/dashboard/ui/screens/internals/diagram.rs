@@ -227,7 +227,7 @@ fn txn_lines(txn: &TxnDiagram) -> Vec<StyledLine> {
                 Some(at) => marked(Mark::Ok, format!("revision {}", at.0)),
                 None => marked(Mark::Critical, "failed: not written"),
             };
-            [muted(write.index.0.to_string()), bold(None::<&str>), request.into(), result]
+            [muted(write.index.0.to_string()), bold(write.shop.as_ref()), request.into(), result]
         });
     let heading = ["INDEX", "SHOP", "REQUEST IN THE WAL", "RESULT"].map(muted);
     [join(reads, "    ")].into_iter().chain(align([heading].into_iter().chain(writes))).collect()
