@@ -10,18 +10,34 @@ use super::next_step::NextStep;
 use crate::model::installation::Installation;
 use crate::model::log::entry::LogEntry;
 use crate::model::log::{Cause, WarningGroup};
-use crate::model::{Part, Sentence, Severity, sentence};
+use crate::model::{NamedMember, Part, Sentence, Severity, sentence};
 
 #[expect(clippy::expect_used, reason = "the file is part of the program, and a test reads it")]
 static ROWS: LazyLock<BTreeMap<Cause, CauseRow>> = LazyLock::new(|| {
     let rows = toml::from_str(include_str!("../../assets/etcd-causes.toml"));
-    rows.map_err(|error| error.to_string()).expect("assets/etcd-causes.toml")
+    let mut rows: BTreeMap<_, CauseRow> =
+        rows.map_err(|error| error.to_string()).expect("assets/etcd-causes.toml");
+    for row in rows.values_mut() {
+        row.text = Sentence::from_template(&row.template, |pronoun| Some(pronoun.into())).to_string();
+    }
+    rows
 });
 
 impl Cause {
     /// Returns the texts and the limits of this cause.
     pub fn row(self) -> &'static CauseRow {
         &ROWS[&self]
+    }
+
+    /// Returns the text of its row with the name of a member.
+    pub(crate) fn describe(self, member: &NamedMember) -> Sentence {
+        let row = self.row();
+        if row.template == row.text {
+            return sentence!("{} reports that {}", member, &row.text);
+        }
+        Sentence::from_template(&row.template, |pronoun| {
+            Some(if pronoun == "its" { sentence!("{}'s", member) } else { member.into() })
+        })
     }
 
     /// Returns the next step, or `None` if it depends on the other members.
@@ -53,7 +69,11 @@ impl Cause {
 #[serde(deny_unknown_fields)]
 pub struct CauseRow {
     /// A sentence about the member, such as "its disk is slow".
+    #[serde(skip)]
     pub text: String,
+    /// The same, with `{it}` or `{its}` where the name of the member fits.
+    #[serde(rename = "text")]
+    template: String,
     pub remedy: Remedy,
     pub kind: CauseKind,
     /// The highest severity of a finding.
@@ -105,9 +125,7 @@ pub(crate) fn join_steps(steps: &[CauseStep]) -> NextStep {
 
 /// A step in the table names a flag of etcd as `{--data-dir}`.
 fn with_flags(template: &str) -> Sentence {
-    let Some((before, rest)) = template.split_once("{--") else { return template.into() };
-    let (flag, after) = rest.split_once('}').unwrap_or((rest, ""));
-    sentence!("{before}{}{}", Part::Flag(flag.into()), with_flags(after))
+    Sentence::from_template(template, |name| Some(Part::Flag(name.strip_prefix("--")?.into()).into()))
 }
 
 /// Kind of repair that an error needs.

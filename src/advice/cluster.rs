@@ -40,9 +40,10 @@ impl ClusterEvidence {
 
     /// Returns the installation of a member. All members of a cluster are assumed to be of one kind.
     pub fn installation_of(&self, m: &MemberView) -> Installation {
-        let local = self.local_etcd.as_ref().filter(|etcd| self.row_of(etcd) == Some(m));
-        let local =
-            local.map(|etcd| &etcd.installation).or_else(|| self.container_of(m).map(|c| &c.installation));
+        let local = self
+            .local_etcd_of(m)
+            .map(|etcd| &etcd.installation)
+            .or_else(|| self.container_of(m).map(|c| &c.installation));
         let pod = match (&m.endpoint, self.connection.stateful_set()) {
             (Some(endpoint), _) if endpoint.is_pod() => Some(endpoint.clone()),
             // A member that has never started has no endpoint.
@@ -82,7 +83,7 @@ impl ClusterEvidence {
         is_on_loopback
             || self.container_of(m).is_some()
             || m.id.is_some_and(|id| self.members_at_own_address.contains(&id))
-            || self.local_etcd.as_ref().is_some_and(|etcd| self.row_of(etcd) == Some(m))
+            || self.local_etcd_of(m).is_some()
     }
 
     /// Returns whether `etcdtop diagnose` on the host of the member can find more than this run.
@@ -100,8 +101,7 @@ impl ClusterEvidence {
         if !installation.row().can_inspect_host || !self.seems_local(m) {
             return installation.diagnose_advice("that host");
         }
-        let etcd = self.local_etcd.as_ref().filter(|etcd| self.row_of(etcd) == Some(m));
-        if etcd.is_some_and(|etcd| etcd.log.is_some()) {
+        if self.local_etcd_of(m).is_some_and(|etcd| etcd.log.is_some()) {
             installation.log_advice()
         } else {
             self.give_log_advice(&installation)
@@ -157,7 +157,7 @@ impl ClusterEvidence {
     pub(crate) fn advise_larger_quota(&self, size: Bytes) -> Option<NextStep> {
         let largest = self.responding().filter_map(|m| m.quota().bytes()).max()?;
         let smaller = self.responding().filter(|m| m.quota().bytes().is_some_and(|quota| quota < largest));
-        let names = Sentence::from_members(smaller);
+        let names = Part::members(smaller);
         let advice = sentence!(
             "set {} of {} to {largest} as on the others, and restart it",
             self.quota_flag_or("the quota"),
@@ -206,7 +206,7 @@ pub fn advise_on_hidden(evidence: &ClusterEvidence) -> Sentence {
     let commands = Sentence::join(commands, ", then ");
     sentence!(
         "this host cannot reach {}. On each of their hosts, one at a time, run: {}",
-        Sentence::from_members(hidden),
+        Part::members(hidden),
         commands
     )
 }

@@ -20,9 +20,9 @@ use std::path::Path;
 
 use super::next_step::NextStep;
 use crate::advice::guide::GuideLine;
-use crate::model::Part;
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::text::{printable, quoted_path, shell_quoted};
+use crate::model::{Part, Sentence};
 
 pub use self::manuals::{Manual, Procedure};
 pub use self::row::{Guide, InstallationRow, Repairs};
@@ -75,20 +75,8 @@ impl Installation {
     /// Replaces the placeholders in a text of the table.
     /// `values` has those of one column, such as `file`, not yet quoted.
     pub fn fill(&self, text: &str, values: &[(&str, &str)]) -> String {
-        let mut filled = String::new();
-        let mut rest = text;
-        // One pass, so that a value cannot contain a placeholder.
-        while let Some((before, after)) = rest.split_once('{') {
-            filled += before;
-            if let Some((name, after)) = after.split_once('}').filter(|(name, _)| is_placeholder(name)) {
-                filled += &self.value(name, values).unwrap_or_else(|| name.to_uppercase());
-                rest = after;
-            } else {
-                filled.push('{');
-                rest = after;
-            }
-        }
-        filled + rest
+        let value = |name: &str| self.value(name, values).unwrap_or_else(|| name.to_uppercase()).into();
+        Sentence::from_template(text, |name| is_placeholder(name).then(|| value(name))).to_string()
     }
 
     /// Replaces the placeholders in a line of a guide. See [`Self::fill`].
@@ -123,6 +111,11 @@ impl Installation {
     /// Replaces the placeholders in steps. See [`Self::fill`].
     pub fn steps(&self, steps: impl Into<NextStep>, values: &[(&str, &str)]) -> NextStep {
         steps.into().fill(|text| self.fill(text, values))
+    }
+
+    /// Returns a step whose command line has placeholders. See [`Self::fill`].
+    pub fn shell_step(&self, text: &str, command: &str) -> NextStep {
+        NextStep::shell(text, self.fill(command, &[]))
     }
 
     /// Returns the state after the user has followed [`Self::stop_advice`].

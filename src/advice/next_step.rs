@@ -252,6 +252,11 @@ impl NextStep {
         Self::new(text, Means::Etcdtop(arguments.into()))
     }
 
+    /// Returns a step with a command of etcdtop that connects to no cluster.
+    pub fn offline(text: impl Into<Sentence>, arguments: impl Into<String>) -> Self {
+        Self::new(text, Means::Offline(arguments.into()))
+    }
+
     /// Replaces the placeholders in steps from a table, also in the commands of other programs.
     #[must_use]
     pub(super) fn fill(mut self, fill: impl Fn(&str) -> String) -> Self {
@@ -433,7 +438,7 @@ impl NextStep {
     pub fn rows(&self, flags: &ConnectionFlags) -> Vec<StepRow> {
         let mut rows = Vec::new();
         for (number, step) in (1..).zip(&self.steps) {
-            let sentence = start_sentence(step.sentence().to_string());
+            let sentence = step.sentence().capitalized();
             match step.command_row(flags) {
                 Some(command) => rows.extend([StepRow::Text(format!("{number}. {sentence}:")), command]),
                 None => rows.push(StepRow::Text(format!("{number}. {sentence}."))),
@@ -441,16 +446,6 @@ impl NextStep {
         }
         rows
     }
-}
-
-/// Capitalises the first word, unless it is a name such as `etcd` or `m1`.
-fn start_sentence(mut text: String) -> String {
-    let word = text.split([' ', ',', ':']).next().unwrap_or_default();
-    let is_name = word.starts_with("etcd") || !word.bytes().all(|b| b.is_ascii_lowercase());
-    if !is_name && let Some(first) = text.get_mut(..1) {
-        first.make_ascii_uppercase();
-    }
-    text
 }
 
 impl fmt::Display for NextStep {
@@ -470,20 +465,8 @@ impl From<&[FixedStep]> for NextStep {
     }
 }
 
-impl From<&str> for NextStep {
-    fn from(advice: &str) -> Self {
-        Self::new(advice, Means::Advice)
-    }
-}
-
-impl From<String> for NextStep {
-    fn from(advice: String) -> Self {
-        Self::new(advice, Means::Advice)
-    }
-}
-
-impl From<Sentence> for NextStep {
-    fn from(advice: Sentence) -> Self {
+impl<T: Into<Sentence>> From<T> for NextStep {
+    fn from(advice: T) -> Self {
         Self::new(advice, Means::Advice)
     }
 }

@@ -18,7 +18,9 @@ use crate::config::{
 use crate::diagnose::{Diagnoser, Sources};
 use crate::etcd::{ConnectionOptions, Dialer};
 use crate::model::text::printable;
-use crate::model::{ClusterEvidence, ClusterView, Conflict, Endpoint, MemberState, Verdict};
+use crate::model::{
+    ClusterEvidence, ClusterView, Conflict, Endpoint, MemberState, Sentence, Verdict, sentence,
+};
 use crate::ops::journal::history::{self, OperationHistory, call_with_timeout};
 use crate::ops::plan::conditions::{self, Refusal, command_step};
 use crate::os::activity::Activity;
@@ -210,7 +212,7 @@ pub fn first_verdict(evidence: &ClusterEvidence) -> Verdict {
     Diagnoser::once(evidence, &Sources::default()).verdict
 }
 
-pub fn verdict_line(verdict: &Verdict) -> String {
-    let reason = if verdict.reason.is_empty() { "" } else { ": " };
-    format!("{}{reason}{}", verdict.headline, verdict.reason)
+pub fn verdict_line(verdict: &Verdict) -> Sentence {
+    let colon = if verdict.reason.is_empty() { "" } else { ": " };
+    sentence!("{}{colon}{}", &verdict.headline, &verdict.reason)
 }

@@ -159,7 +159,7 @@ pub fn list_not_read(evidence: &ClusterEvidence) -> Vec<NotRead> {
 }
 
 fn reason(evidence: &ClusterEvidence, m: &MemberView, source: &str) -> Option<String> {
-    let is_inspected = evidence.local_etcd.as_deref().is_some_and(|etcd| evidence.row_of(etcd) == Some(m));
+    let is_inspected = evidence.local_etcd_of(m).is_some();
     let reason = match (source, evidence.of(m).host.as_deref(), evidence.of(m).log.as_deref()) {
         ("metrics", ..) if !m.state.is_responding() => m.state.label(),
         ("metrics", ..) if m.metrics_error.is_some() => {

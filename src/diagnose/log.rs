@@ -119,19 +119,11 @@ impl<'a> JudgedLog<'a> {
 
     pub fn headline(&self, cause: Cause) -> Sentence {
         let member = self.named_member();
-        let text = cause.row().text.as_str();
+
         if is_lost_peer(cause) && !self.is_healthy() && self.report.has_leader == Some(false) {
-            return sentence!("{} has no leader: {}", member, text);
+            return sentence!("{} has no leader: {}", member, &cause.row().text);
         }
-        // The table calls the member "it".
-        let mut words = text.split_inclusive(' ');
-        let start: String = words.take_while_ref(|word| !matches!(word.trim_end(), "it" | "its")).collect();
-        match words.next() {
-            Some("its ") => sentence!("{}{}'s {}", start, member, words.join("")),
-            Some("it ") => sentence!("{}{} {}", start, member, words.join("")),
-            Some(_) => sentence!("{}{}", start, member),
-            None => sentence!("{} reports that {}", member, text),
-        }
+        cause.describe(&member)
     }
 
     pub fn named_member(&self) -> NamedMember {

@@ -114,8 +114,7 @@ pub fn list_recent_events(
 /// A change also counts if a restart has followed it. The installation of the member does not.
 fn from_files(evidence: &ClusterEvidence) -> Vec<RecentEvent> {
     let mut events = Vec::new();
-    let Some(etcd) = evidence.local_etcd.as_deref() else { return events };
-    let Some(m) = evidence.row_of(etcd) else { return events };
+    let Some((etcd, m)) = evidence.local_row() else { return events };
     let report = &etcd.settings.files;
     // A key changes together with its certificate.
     for file in report.files.iter().filter(|file| !matches!(file.role, FileRole::Key | FileRole::Generated)) {

@@ -18,7 +18,7 @@ use crate::model::version::known_defects::{UPGRADE_TO_3_6, defects_of, is_suppor
 use crate::model::version::{MinorVersion, Release, V3_5, V3_7};
 use crate::model::{ClusterEvidence, ClusterView, Part, Severity};
 
-pub use self::check::{UpgradeCheck, UpgradeFinding};
+pub use self::check::UpgradeCheck;
 pub use self::evidence::UpgradeEvidence;
 pub use self::from_3_5::{MemberLists, MemberStores, V2Store, members_to_read};
 
@@ -28,7 +28,7 @@ const MIN_3_6: Release = Release(3, 6, 11);
 fn add_finding(check: &mut UpgradeCheck, evidence: &ClusterEvidence, f: Finding) {
     let name = if f.kind == FindingKind::Downgrade { "downgrade" } else { f.key.rule.as_str() };
     let line = itertools::join([&f.line()].into_iter().chain(&f.observations), "; ");
-    check.add(name, f.severity, line, f.next.with_flags(&evidence.connection));
+    check.add(name, f.severity, line, f.next.with_flags(&evidence.connection)).kind = f.kind;
 }
 
 /// The minor version after that of the oldest member. `None` if no member has reported a version.
@@ -50,7 +50,7 @@ pub fn check_upgrade(
         backup.not_checked.push("the cluster id is unknown, or the snapshot directory cannot be read".into());
     }
     let findings = Diagnoser::once(evidence, sources).findings;
-    let unfinished = findings.iter().find(|f| f.kind == FindingKind::Upgrade).map(|f| f.key.rule.as_str());
+
     for f in findings {
         match f.kind {
             // The note about a restore drill has a subject.
@@ -77,7 +77,7 @@ pub fn check_upgrade(
     } else {
         return checks;
     };
-    for f in checks.iter_mut().flat_map(|c| &mut c.findings).filter(|f| Some(f.name) == unfinished) {
+    for f in checks.iter_mut().flat_map(|c| &mut c.findings).filter(|f| f.kind == FindingKind::Upgrade) {
         f.next = next.into();
     }
     checks
@@ -162,15 +162,11 @@ fn check_versions(
 fn add_release_notes(check: &mut UpgradeCheck, view: &ClusterView) {
     for release in view.members.iter().filter_map(release_of).sorted().dedup() {
         if let Some(fixed) = last_fix_for(release) {
-            check.findings.push(UpgradeFinding {
-                name: "known_defects",
-                severity: Severity::Note,
-                line: format!(
-                    "etcd {release} has known defects; {fixed} has all fixes for this minor version"
-                ),
-                evidence: defects_of(release).map(|d| d.describe(release)).collect(),
-                next: format!("update to the newest {} patch release", MinorVersion::from(release)).into(),
-            });
+            let line =
+                format!("etcd {release} has known defects; {fixed} has all fixes for this minor version");
+            let next = format!("update to the newest {} patch release", MinorVersion::from(release));
+            let f = check.add("known_defects", Severity::Note, line, next);
+            f.evidence = defects_of(release).map(|d| d.describe(release)).collect();
         }
         if !is_supported(release, view.at) {
             let line = format!("etcd {release} is out of support");

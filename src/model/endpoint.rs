@@ -260,6 +260,11 @@ impl<'de> Deserialize<'de> for Endpoint {
     }
 }
 
+/// Returns the URLs that are valid endpoints.
+pub fn parse_urls(urls: &[UntrustedText]) -> Vec<Endpoint> {
+    urls.iter().filter_map(|url| Endpoint::parse(url.raw()).ok()).collect()
+}
+
 /// Returns `false` for a text that is not a URL.
 pub fn is_loopback_url(url: &UntrustedText) -> bool {
     Endpoint::parse(url.raw()).is_ok_and(|url| url.is_loopback())

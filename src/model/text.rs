@@ -141,8 +141,16 @@ const FIXED_SPACE: char = '\u{fdd0}';
 /// Wraps a text at its spaces. A word that is longer than `columns` stays whole, and a number stays with its
 /// unit.
 pub fn wrap(text: &str, columns: impl Into<usize>) -> Vec<String> {
+    wrap_hanging(text, columns.into(), "")
+}
+
+/// Like [`wrap`], with `indent` before all lines but the first.
+pub fn wrap_hanging(text: &str, columns: usize, indent: &str) -> Vec<String> {
     // A flag such as `--dry-run` must stay on one line.
-    let options = Options::new(columns.into()).break_words(false).word_splitter(WordSplitter::NoHyphenation);
+    let options = Options::new(columns)
+        .subsequent_indent(indent)
+        .break_words(false)
+        .word_splitter(WordSplitter::NoHyphenation);
     let mut joined = String::with_capacity(text.len());
     for (i, word) in text.trim_start_matches(' ').split(' ').enumerate() {
         let is_unit = UNITS.contains(&word.split(['/', ',', ';', ':', '.', ')']).next().unwrap_or_default());
@@ -154,7 +162,11 @@ pub fn wrap(text: &str, columns: impl Into<usize>) -> Vec<String> {
         joined.push_str(word);
     }
     let lines = textwrap::wrap(&joined, options);
-    lines.into_iter().filter(|line| !line.is_empty()).map(|line| line.replace(FIXED_SPACE, " ")).collect()
+    lines
+        .into_iter()
+        .filter(|line| !line.trim().is_empty())
+        .map(|line| line.replace(FIXED_SPACE, " "))
+        .collect()
 }
 
 /// Returns one argument of a printed command, quoted if necessary and [`without_credentials`].

@@ -16,7 +16,7 @@ use jiff::Timestamp;
 
 use super::endpoint::report::{EndpointId, EndpointReport, ReportBody};
 use crate::etcd::EtcdError;
-use crate::model::endpoint::{Transport, is_loopback_url};
+use crate::model::endpoint::{Transport, is_loopback_url, parse_urls};
 use crate::model::keys::revisions::is_emptied;
 use crate::model::member::{SLOW_AFTER, SeparateCluster};
 use crate::model::{
@@ -24,7 +24,7 @@ use crate::model::{
     MemberState, MemberView, RaftIndex, UntrustedText,
 };
 use aggregate::build_cluster_view;
-use endpoint_state::{EndpointState, ReportedMembers, client_endpoints};
+use endpoint_state::{EndpointState, ReportedMembers};
 use former_leader::outlasts_election;
 use peer_traffic::PeerActivity;
 
@@ -481,7 +481,7 @@ impl Merger {
             Some(pods) if !member.unstarted() => {
                 pods.endpoint_of(member.name.raw(), &member.peer_urls).into_iter().collect()
             }
-            _ => client_endpoints(member),
+            _ => parse_urls(&member.client_urls),
         }
     }
 
@@ -515,7 +515,7 @@ impl Merger {
     fn has_local_member(&self) -> bool {
         self.sources.values().filter(|s| s.endpoint.is_loopback()).any(|s| {
             let listed = self.list().into_iter().flatten().find(|m| Some(m.id) == s.member());
-            listed.is_some_and(|m| client_endpoints(m).iter().any(|u| u.same_address(&s.endpoint)))
+            listed.is_some_and(|m| parse_urls(&m.client_urls).iter().any(|u| u.same_address(&s.endpoint)))
         })
     }
 

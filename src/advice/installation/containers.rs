@@ -64,7 +64,7 @@ impl Installation {
             _ if is_pod => changes,
             Some(advice) => changes.then(advice.only_if("if it has data")),
             None if self.compose.is_some() => {
-                changes.then(self.steps(NextStep::shell("then create the container again", "{compose}"), &[]))
+                changes.then(self.shell_step("then create the container again", "{compose}"))
             }
             None => changes.then("then create the container again, and keep its volumes"),
         }

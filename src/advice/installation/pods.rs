@@ -1,6 +1,7 @@
 //! The rows of installations in the pods of a Kubernetes cluster that has its own etcd.
 
 use super::manuals;
+use super::plain::UNKNOWN;
 use super::row::{InstallationRow, Repairs};
 use crate::advice::guide::GuideLine::{Code, Text};
 use crate::advice::next_step::FixedStep;
@@ -14,7 +15,7 @@ const DELETE_POD: &str = "{kubectl} delete pod {pod}";
 
 pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
     name: "a StatefulSet",
-    data_dir: None,
+
     can_inspect_host: false,
     read_log: &[FixedStep::shell("read etcd's log", "{kubectl} logs {pod} --all-containers")],
     print_log: Some("{kubectl} logs {pod} --all-containers"),
@@ -22,12 +23,9 @@ pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
         "if a probe fails, correct it or give it more time",
         "{kubectl} describe pod {pod}",
     )],
-    stop: &[FixedStep::shell(
-        "stop etcd",
-        "{kubectl} set image pod/{pod} {container}=registry.k8s.io/pause:3.10",
-    )],
+    stop: &[FixedStep::shell("stop etcd", STOP)],
     start: &[FixedStep::shell("find out why its pod does not start", "{kubectl} describe pod {pod}")],
-    check_kubelet: None,
+
     set_flag: "set --{flag}={value} in the StatefulSet",
     rejoin: &[
         Text("Keep Kubernetes from restarting the other pods:"),
@@ -50,8 +48,7 @@ pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
         ),
     ],
     rejoin_variables: None,
-    may_start_empty: true,
-    remove_member: None,
+
     repairs: Repairs::Guided {
         restore: &[
             Text(
@@ -88,11 +85,7 @@ pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
         ],
     },
     renew_certificates: &[FixedStep::advice("renew it in the Secret that the pods mount")],
-    file_limit: "its limit of open files",
-    metrics_url: None,
-    embedded_in: None,
-    run_alone: None,
-    hidden_members: None,
+    ..UNKNOWN
 };
 
 pub(super) const BITNAMI: InstallationRow = InstallationRow {

@@ -148,7 +148,8 @@ pub async fn observe<'k>(
         sizes = Box::pin(estimate_sizes(&member)).await;
     }
     let sources = Sources { hashes: compared, size_estimate: sizes.as_ref(), ..snapshot.sources() };
-    let mut report = DiagnosisReport::new(settings, keys, &collector, sources).with_hashes(hashes);
+    let mut report = DiagnosisReport::new(settings, keys, &collector, sources);
+    report.hashes = hashes;
     if reads_host {
         report.client_access = Box::pin(client_access::read(&reader, &first_view, view)).await;
     }

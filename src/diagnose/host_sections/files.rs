@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-use super::section::{HostRow, HostSection, format_time, local_etcd};
+use super::section::{HostRow, HostSection, format_time};
 use crate::diagnose::rules::settings::configured::ConfiguredMember;
 use crate::model::host::files::{
     DefiningFile, FileBaseline, FileReport, FileRole, SettingDifference, ShownValue, release_number,
@@ -13,7 +13,7 @@ use crate::model::{ClusterEvidence, MemberView};
 
 pub(super) fn describe_files(evidence: &ClusterEvidence, m: &MemberView, zone: &TimeZone) -> HostSection {
     let mut rows = Vec::new();
-    if let Some(etcd) = local_etcd(evidence, m) {
+    if let Some(etcd) = evidence.local_etcd_of(m) {
         let report = &etcd.settings.files;
         for file in &report.files {
             let mut row = describe_change(report, file, evidence.at, zone);

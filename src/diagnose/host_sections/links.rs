@@ -1,6 +1,6 @@
 //! The links of the member of this host to its peers.
 
-use super::section::{HostRow, HostSection, local_etcd};
+use super::section::{HostRow, HostSection};
 use crate::model::host::peer_link::{LinkState, PeerLink};
 use crate::model::units::{latency, percent};
 use crate::model::{ClusterEvidence, MemberView};
@@ -9,7 +9,7 @@ const NO_VALUE: &str = "-";
 
 pub(super) fn describe_links(evidence: &ClusterEvidence, m: &MemberView) -> HostSection {
     let mut rows = Vec::new();
-    if local_etcd(evidence, m).is_some() {
+    if evidence.local_etcd_of(m).is_some() {
         rows.extend(evidence.peer_links.iter().map(|link| describe_link(evidence, link)));
     }
     HostSection { title: "PEERS", columns: &["ADDRESS", "STATE", "UNSENT", "RESENT", "RTT", "MTU"], rows }

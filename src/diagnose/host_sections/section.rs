@@ -4,9 +4,8 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde::Serialize;
 
-use crate::model::host::local_etcd::{LocalEtcd, UnitState};
+use crate::model::host::local_etcd::UnitState;
 use crate::model::units::{ago, time_between};
-use crate::model::{ClusterEvidence, MemberView};
 
 /// All texts are safe to print, and have no secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -35,11 +34,6 @@ pub struct HostRow {
 pub enum RowSubject {
     Service { is_responding: bool, has_process: bool, unit: Option<UnitState> },
     LogEntry { pattern_hash: u64 },
-}
-
-/// Returns the etcd of this host if `m` is its row.
-pub(super) fn local_etcd<'a>(evidence: &'a ClusterEvidence, m: &MemberView) -> Option<&'a LocalEtcd> {
-    evidence.local_etcd.as_deref().filter(|etcd| evidence.row_of(etcd) == Some(m))
 }
 
 /// Returns a text such as `13:58:02`, or `41 d ago` for a time before today.

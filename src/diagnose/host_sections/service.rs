@@ -4,7 +4,7 @@ use itertools::Itertools;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-use super::section::{HostRow, HostSection, RowSubject, format_time, local_etcd};
+use super::section::{HostRow, HostSection, RowSubject, format_time};
 use crate::advice::installation::supervisor::member_places;
 use crate::model::host::local_etcd::{LocalEtcd, UnitState};
 use crate::model::installation::InstallationKind;
@@ -15,7 +15,7 @@ use crate::model::{ClusterEvidence, Endpoint, MemberState, MemberView};
 
 pub(super) fn describe_service(evidence: &ClusterEvidence, m: &MemberView, zone: &TimeZone) -> HostSection {
     let mut rows = Vec::new();
-    if let Some(etcd) = local_etcd(evidence, m) {
+    if let Some(etcd) = evidence.local_etcd_of(m) {
         let text = format!("{}: {}", name_service(etcd), describe_state(evidence, m, etcd, zone));
         let details = describe_units(etcd).into_iter().chain(describe_proxy(etcd)).collect();
         let subject = RowSubject::Service {
@@ -40,7 +40,7 @@ pub(super) fn describe_last_errors(
     zone: &TimeZone,
 ) -> HostSection {
     let mut section = HostSection { title: "LAST ERRORS", columns: &[], rows: Vec::new() };
-    let Some(etcd) = local_etcd(evidence, m) else { return section };
+    let Some(etcd) = evidence.local_etcd_of(m) else { return section };
     let log = evidence.newest_log_of(m);
     let entries = log.map(last_errors).unwrap_or_default();
     for entry in &entries {

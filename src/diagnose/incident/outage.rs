@@ -4,7 +4,7 @@ use itertools::Itertools;
 
 use crate::advice::next_step::NextStep;
 use crate::diagnose::finding::{Finding, Layer, MemberKey, OutageRole};
-use crate::model::{ClusterEvidence, MemberState, MemberView, Outage, Part, Sentence, Severity, sentence};
+use crate::model::{ClusterEvidence, MemberState, MemberView, Outage, Part, Severity, sentence};
 
 fn includes_outage(finding: &Finding) -> bool {
     finding.parts().iter().any(Finding::is_outage)
@@ -50,9 +50,8 @@ pub(super) fn fold_outage(evidence: &ClusterEvidence, findings: &mut Vec<Finding
         }
         cause.add_observed_effect(&outage);
         // After a restart, a member answers no client until there is a quorum.
-        let survivors = Sentence::from_members(
-            evidence.responding().filter(|m| !cause.members.contains(&MemberKey::of(m))),
-        );
+        let survivors =
+            Part::members(evidence.responding().filter(|m| !cause.members.contains(&MemberKey::of(m))));
         if is_quorum_lost
             && has_whole_repair(&cause)
             && cause.next.copies().is_empty()

@@ -3,7 +3,7 @@
 use crate::advice::next_step::Action;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::Finding;
-use crate::model::{AlarmKind, MemberState, Sentence, sentence};
+use crate::model::{AlarmKind, MemberState, Part, sentence};
 
 pub(super) fn postpone_steps(input: &Evidence<'_>, finding: &mut Finding) {
     let view = input.view;
@@ -14,7 +14,7 @@ pub(super) fn postpone_steps(input: &Evidence<'_>, finding: &mut Finding) {
     let failed: Vec<_> = view.voters().filter(|m| m.state.has_failed()).collect();
     if !failed.is_empty() && (finding.rule().has_restart_that_can_wait)(finding, &failed) {
         let subject =
-            if view.outage().is_some() { "the cluster".into() } else { Sentence::from_members(failed) };
+            if view.outage().is_some() { sentence!("the cluster") } else { Part::members(failed).into() };
         let wait = sentence!("first repair {}, and restart no other member until then", subject);
         finding.next = finding.next.clone().after(wait);
     }

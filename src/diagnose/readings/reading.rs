@@ -255,16 +255,11 @@ impl Reading {
             (_, Accuracy::Below) => sentence!("under {}", Part::VALUE),
             (_, Accuracy::Exact) => sentence!("{}{}", prefix, Part::VALUE),
         };
-        let mut filled = Sentence::default();
-        for (index, piece) in template.split(['{', '}']).enumerate() {
-            filled = match (index % 2, piece) {
-                (0, text) => sentence!("{}{}", filled, text),
-                (_, "bound") => sentence!("{}{} or more", filled, Part::VALUE),
-                (_, "subject") => sentence!("{}{}", filled, subject.clone()),
-                _ => sentence!("{}{}", filled, value.clone()),
-            };
-        }
-        filled
+        Sentence::from_template(template, |name| match name {
+            "bound" => Some(sentence!("{} or more", Part::VALUE)),
+            "subject" => Some(subject.clone()),
+            _ => Some(value.clone()),
+        })
     }
 
     /// Returns what the user can do about a high value.

@@ -40,52 +40,56 @@ pub fn advise_on_two_clusters() -> NextStep {
 /// A repair that loses writes. Only the user knows whether its condition holds.
 #[derive(Debug)]
 pub struct Alternative {
-    pub condition: String,
+    pub condition: Sentence,
     pub next: NextStep,
 }
 
 /// Returns why the member is down, if the evidence for its repair shows that better than its log.
 /// The text follows its name.
-pub fn describe_cause(evidence: &RepairEvidence, repair: &Repair) -> Option<String> {
+pub fn describe_cause(evidence: &RepairEvidence, repair: &Repair) -> Option<Sentence> {
     let has_good_data = matches!(evidence.own.data, OwnData::Good(_));
     Some(match (repair, &evidence.own.origin) {
-        (Repair::Mount(path), _) => format!("cannot use its data: {} is not mounted", quoted_path(path)),
+        (Repair::Mount(path), _) => sentence!("cannot use its data: {} is not mounted", quoted_path(path)),
         (Repair::PutBack(UnusedData { path, revision, .. }), _) => {
             let revision = format_revision(*revision);
-            format!("does not use its data, which is in {} (revision {revision})", quoted_path(path))
+            sentence!("does not use its data, which is in {} (revision {revision})", quoted_path(path))
         }
         (Repair::ChooseData { others, .. }, _) => {
             let verb = if others.len() == 1 { "lacks" } else { "lack" };
-            format!("must not join its cluster: {} {verb} writes that this host has", labels(others))
+            sentence!("must not join its cluster: {} {verb} writes that this host has", labels(others))
         }
         (_, DataOrigin::CopyOf(name)) => {
             let owner = evidence.peers.iter().find(|peer| peer.record.name == *name);
-            format!("has the data directory of {}", owner.map_or(name, Peer::label))
+            sentence!("has the data directory of {}", NamedMember::from_name(owner.map_or(name, Peer::label)))
         }
         (Repair::Start | Repair::NewCluster(_), _)
             if has_good_data && evidence.fallen_revision().is_some() =>
         {
             let [old, new] =
                 [evidence.remembered_revision?, evidence.fallen_revision()?].map(format_revision);
-            format!("has lost data: the revision fell from {old} to {new}")
+            sentence!("has lost data: the revision fell from {old} to {new}")
         }
         (Repair::Start | Repair::Reconnect(_) | Repair::Nothing, _) => return None,
         (_, DataOrigin::NewWal) => "has started without its WAL, and only its db is valid".into(),
         (_, DataOrigin::EmptyStart) => "has started without its data".into(),
         (Repair::Replace(peer), _) if has_good_data => {
             if may_have_removed(peer.running()?, &evidence.own) {
-                format!("has the data of a member that {} does not list", peer.label())
+                sentence!("has the data of a member that {} does not list", peer.named())
             } else {
-                format!("has data of a different cluster than {}", peer.label())
+                sentence!("has data of a different cluster than {}", peer.named())
             }
         }
         (Repair::StartAsNew(_), _) if has_good_data => {
             "was added as a new member, and still has old data".into()
         }
-        (Repair::Join(peer), _) => format!("is not a member of the cluster that runs on {}", peer.label()),
-        (Repair::KeepStopped(name), _) => format!("must not run: {name} now belongs to another cluster"),
+        (Repair::Join(peer), _) => sentence!("is not a member of the cluster that runs on {}", peer.named()),
+        (Repair::KeepStopped(name), _) => {
+            sentence!("must not run: {} now belongs to another cluster", NamedMember::from_name(name))
+        }
         (Repair::Disable, _) => "was removed from its cluster".into(),
-        (Repair::RestoreHere(name), _) => format!("is not restored yet, and {name} is"),
+        (Repair::RestoreHere(name), _) => {
+            sentence!("is not restored yet, and {} is", NamedMember::from_name(name))
+        }
         _ => return None,
     })
 }
@@ -99,24 +103,24 @@ pub fn alternatives(evidence: &RepairEvidence, choice: &RepairChoice) -> Vec<Alt
     let mut after_stop = evidence.clone();
     after_stop.own.setup.installation = own.setup.installation.stopped();
     let mut found = Vec::new();
-    let mut add = |condition: &str, next| found.push(Alternative { condition: condition.into(), next });
+    let mut add = |condition, next| found.push(Alternative { condition, next });
     match &choice.repair {
         Repair::StartOthers { members, last_resort } => add(
-            &format!(
+            sentence!(
                 "if the data of {} is gone for good, the quorum cannot return",
-                members.iter().join(", ")
+                Sentence::from_names(members)
             ),
             advise_new_cluster(if must_stop(evidence) { &after_stop } else { evidence }, last_resort),
         ),
         Repair::ChooseData { others, keep_own, keep_theirs } => {
-            add(KEEP_OWN, advise_new_cluster(&after_stop, keep_own));
+            add(KEEP_OWN.into(), advise_new_cluster(&after_stop, keep_own));
             if let Some(repair) = keep_theirs.as_deref().cloned() {
-                let condition = format!("to keep the data of {}, replace {}", labels(others), own.label());
-                add(&condition, advise(&after_stop, &RepairChoice { repair, ..*choice }));
+                let condition = sentence!("to keep the data of {}, replace {}", labels(others), own.named());
+                add(condition, advise(&after_stop, &RepairChoice { repair, ..*choice }));
             }
         }
         Repair::Replace(peer) if own.is_restored() && matches!(own.data, OwnData::Good(_)) => add(
-            "to keep the restored data of this host, give up the other cluster",
+            "to keep the restored data of this host, give up the other cluster".into(),
             save_on(peer.named())
                 .then("stop etcd on all members of its cluster")
                 .then(diagnose_again())
@@ -126,10 +130,13 @@ pub fn alternatives(evidence: &RepairEvidence, choice: &RepairChoice) -> Vec<Alt
             if choice.loses_own_writes
                 && peer.running().is_some_and(|etcd| etcd.has_lost_writes == Some(true)) =>
         {
-            add(KEEP_OWN, advise_new_cluster(&after_stop, &best_source(evidence, &running_peers(evidence))));
+            add(
+                KEEP_OWN.into(),
+                advise_new_cluster(&after_stop, &best_source(evidence, &running_peers(evidence))),
+            );
         }
-        Repair::PutBack(_) if choice.loses_own_writes => add(ON_PURPOSE, accept),
-        Repair::NewCluster(_) if evidence.revision_after_loss.is_some() => add(ON_PURPOSE, accept),
+        Repair::PutBack(_) if choice.loses_own_writes => add(ON_PURPOSE.into(), accept),
+        Repair::NewCluster(_) if evidence.revision_after_loss.is_some() => add(ON_PURPOSE.into(), accept),
         _ => {}
     }
     found
@@ -170,7 +177,7 @@ fn steps_of(evidence: &RepairEvidence, repair: &Repair, loss: &str) -> NextStep 
     let start = advise_start(own);
     let first_stop = if must_stop(evidence) { stop.clone() } else { NextStep::default() };
     match repair {
-        Repair::Nothing => NextStep::new("find out what it needs", Means::Etcdtop("diagnose".into())),
+        Repair::Nothing => NextStep::etcdtop("find out what it needs", "diagnose"),
         Repair::Mount(path) => stop
             .then(format!("mount {}", quoted_path(path)))
             .then("if that disk is lost, remove its mount from /etc/fstab, or its mount unit")
@@ -231,7 +238,7 @@ fn steps_of(evidence: &RepairEvidence, repair: &Repair, loss: &str) -> NextStep 
         ),
         Repair::RestoreOthers(names) => {
             let text = sentence!("get the commands to restore and start {} too", Sentence::from_names(names));
-            NextStep::new(text, Means::Etcdtop("diagnose --explain".into()))
+            NextStep::etcdtop(text, "diagnose --explain")
         }
         Repair::KeepOneCluster { .. } => advise_on_two_clusters().with_copies(list_copies(evidence)),
         Repair::NewCluster(new) => advise_new_cluster(evidence, new),
@@ -325,7 +332,7 @@ fn advise_first_start(own: &OwnMember, members: &[MemberRecord], loss: &str) -> 
 fn change_member(own: &OwnMember, peer: &Peer, verb: &str, loss: &str) -> NextStep {
     let (text, arguments) = (format!("{verb} it{loss}"), format!("member {verb} {}", argument(own, peer)));
     if peer.running().is_some_and(|etcd| etcd.is_polled) {
-        NextStep::new(text, Means::Etcdtop(arguments))
+        NextStep::etcdtop(text, arguments)
     } else {
         NextStep::new(text, Means::EtcdtopOnHost(arguments)).on(peer.named())
     }
@@ -409,7 +416,7 @@ fn new_cluster_step(own: &OwnMember, source: &RepairSource, text: String) -> Nex
             let is_found =
                 is_static_pod || setup.is_default && setup.installation.kind != InstallationKind::Kubeadm;
             let flag = if is_found { "" } else { &data_dir };
-            NextStep::new(text, Means::Etcdtop(format!("recover quorum{flag}{wal}")))
+            NextStep::etcdtop(text, format!("recover quorum{flag}{wal}"))
         }
         RepairSource::Member(name, _) => NextStep::new(text, Means::EtcdtopOnHost("recover quorum".into()))
             .on(NamedMember::from_name(name)),
@@ -425,9 +432,9 @@ fn new_cluster_step(own: &OwnMember, source: &RepairSource, text: String) -> Nex
                 next = NextStep::shell("copy the file", format!("cp -PT --remove-destination {from} {file}"));
             }
             let command = format!("snapshot restore {file}{target}{wal}{}", restore_flags(own, copy));
-            next.then(NextStep::new(text, Means::Offline(command)))
+            next.then(NextStep::offline(text, command))
         }
-        RepairSource::Unknown => NextStep::new(text, Means::Offline("snapshot list".into())),
+        RepairSource::Unknown => NextStep::offline(text, "snapshot list"),
     }
 }
 

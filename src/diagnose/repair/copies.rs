@@ -130,7 +130,7 @@ pub(super) fn search_files(evidence: &RepairEvidence, kept: Option<Revision>) ->
     {
         let command = format!("snapshot list {}", quoted_path(held.path.parent().unwrap_or(&held.path)));
         let text = "see why a snapshot is held: it has data that later copies lack";
-        next = next.then(NextStep::new(text, Means::Offline(command)));
+        next = next.then(NextStep::offline(text, command));
     }
     let mut compared = kept;
     if let Some(best) = evidence.best_copy().filter(|best| Some(best.revision) == kept)
@@ -157,7 +157,7 @@ pub(super) fn search_members(evidence: &RepairEvidence) -> NextStep {
 }
 
 pub(super) fn diagnose_again() -> NextStep {
-    NextStep::new("get the new advice", Means::Etcdtop("diagnose".into()))
+    NextStep::etcdtop("get the new advice", "diagnose")
 }
 
 pub fn diagnose_on(host: impl Into<Sentence>, text: impl Into<Sentence>) -> NextStep {

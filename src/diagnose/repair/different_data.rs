@@ -9,7 +9,7 @@ use super::members::{key_count, list_members, replace_step};
 use crate::advice::installation::{Procedure, Repairs};
 use crate::advice::next_step::{Means, NextStep};
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
-use crate::model::{ClusterEvidence, ClusterView, Conflict, MemberView, Sentence, sentence};
+use crate::model::{ClusterEvidence, ClusterView, Conflict, MemberView, Part, Sentence, sentence};
 
 /// Returns the steps that save and compare all sides, and then the repair for each choice.
 pub fn advise_on_different_data(evidence: &ClusterEvidence, hashes: Option<&HashCheck>) -> NextStep {
@@ -44,7 +44,7 @@ fn list_choices(evidence: &ClusterEvidence, majority: &[&MemberView], others: &[
     };
     let name = Sentence::from(*best);
     let keep_best = keep_only(evidence, &name, &file_of(best));
-    let mut choices = [(Sentence::from_members(majority.iter().copied()), keep_majority), (name, keep_best)];
+    let mut choices = [(Part::members(majority.iter().copied()).into(), keep_majority), (name, keep_best)];
     if is_ahead(evidence, best, majority) {
         choices.reverse();
     }
@@ -56,7 +56,7 @@ fn list_choices(evidence: &ClusterEvidence, majority: &[&MemberView], others: &[
 
 /// Returns the step for a learner with different data. It has got all of it from a leader.
 pub fn advise_on_learner(m: &MemberView) -> NextStep {
-    NextStep::new("remove it, and add it again", Means::Etcdtop(format!("member remove {}", m.argument())))
+    NextStep::etcdtop("remove it, and add it again", format!("member remove {}", m.argument()))
 }
 
 /// Returns the step that saves the data of a member before it is given up.
@@ -69,7 +69,7 @@ pub fn save_member(m: &MemberView) -> NextStep {
 
 fn save_to(m: &MemberView, path: &str) -> NextStep {
     let command = format!("snapshot save {path} --member {}", m.argument());
-    NextStep::new(sentence!("save the data of {}", m), Means::Etcdtop(command))
+    NextStep::etcdtop(sentence!("save the data of {}", m), command)
 }
 
 fn is_named(view: &ClusterView, hashes: Option<&HashCheck>, m: &MemberView) -> bool {
@@ -119,7 +119,7 @@ fn save_and_compare(sides: &[&MemberView]) -> NextStep {
         let text =
             sentence!("compare them: only {} has the ADDED keys, and only {} the REMOVED ones", newer, older);
         let command = format!("snapshot diff {} {}", file_of(older), file_of(newer));
-        next = next.then(NextStep::new(text, Means::Offline(command)));
+        next = next.then(NextStep::offline(text, command));
     }
     next
 }

@@ -24,7 +24,7 @@ fn member_row(evidence: &ClusterEvidence, m: &MemberView) -> CopyRow {
         return CopyRow::new(m.label(), None, "no response: not checked");
     }
     let mut state = String::from(if evidence.member_count() == 1 { "runs alone" } else { "runs" });
-    let local = evidence.local_etcd.as_deref().filter(|etcd| evidence.row_of(etcd) == Some(m));
+    let local = evidence.local_etcd_of(m);
     if let Some(at) = local.and_then(|etcd| etcd.data_created_at) {
         state += &format!(", directory made {} ago", age(time_between(at, evidence.at)));
     }
@@ -90,16 +90,13 @@ pub fn advise_remote_restore(evidence: &ClusterEvidence, backup_file: Option<&Pa
     }
     let compare = diagnose_on("the host of a member", "compare the copies of the data");
     match backup_file {
-        file if !installation.row().can_inspect_host => NextStep::new(
+        file if !installation.row().can_inspect_host => NextStep::etcdtop(
             "get the steps to restore the last good snapshot",
-            Means::Etcdtop(format!(
-                "snapshot restore --dry-run {}",
-                file.map_or_else(|| "FILE".into(), quoted_path)
-            )),
+            format!("snapshot restore --dry-run {}", file.map_or_else(|| "FILE".into(), quoted_path)),
         ),
-        Some(file) => compare.then(NextStep::new(
+        Some(file) => compare.then(NextStep::offline(
             "if it finds no newer data, copy the last good snapshot there, and read the plan",
-            Means::Offline(format!("snapshot restore --dry-run {}", quoted_path(file))),
+            format!("snapshot restore --dry-run {}", quoted_path(file)),
         )),
         None => compare,
     }

@@ -6,7 +6,7 @@ use super::advice::{advise, advise_new_cluster, stop_silent_members};
 use super::choice::{Repair, RepairSource, choose_repair};
 use super::copies::{describe_newer, diagnose_on, labels};
 use super::sides::{RunningPeer, Side, running_peers, started_members};
-use crate::advice::next_step::{Means, NextStep};
+use crate::advice::next_step::NextStep;
 use crate::model::host::repair::{OwnData, OwnRole, Peer, PeerState, RepairEvidence};
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::quoted_path;
@@ -125,7 +125,7 @@ fn find_better_repair(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -
     let is_unproven = left_out.all(|p| p.etcd.has_leader.is_none());
     let mut next = advise(evidence, &choice);
     if matches!(choice.repair, Repair::ChooseData { .. }) {
-        next = NextStep::new("choose the data to keep", Means::Etcdtop("diagnose".into()));
+        next = NextStep::etcdtop("choose the data to keep", "diagnose");
     }
     let reason = match &choice.repair {
         Repair::Mount(path) => {

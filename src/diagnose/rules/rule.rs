@@ -111,19 +111,6 @@ impl Rule {
         (self.find)(input, &mut found);
         found.list
     }
-
-    /// Gives a new finding the values of this row.
-    pub(crate) fn complete(&self, finding: Finding) -> Finding {
-        Finding {
-            past_statement: self.past.to_statement(&finding.statement),
-            pane: self.pane,
-            kind: self.kind,
-            role: self.role,
-            layer: self.layer,
-            can_wait: self.is_about_setup && !finding.is_problem(),
-            ..finding
-        }
-    }
 }
 
 pub struct FindingCollector {
@@ -140,8 +127,17 @@ impl FindingCollector {
         line: impl Into<Sentence>,
         next: impl Into<NextStep>,
     ) -> &mut Finding {
-        let finding = Finding::new(self.rule.id, id, severity, line, next, self.rule.meaning);
-        self.list.push(self.rule.complete(finding));
+        let rule = self.rule;
+        let finding = Finding::new(rule.id, id, severity, line, next, rule.meaning);
+        self.list.push(Finding {
+            past_statement: rule.past.to_statement(&finding.statement),
+            pane: rule.pane,
+            kind: rule.kind,
+            role: rule.role,
+            layer: rule.layer,
+            can_wait: rule.is_about_setup && !finding.is_problem(),
+            ..finding
+        });
         let last = self.list.len() - 1;
         &mut self.list[last]
     }

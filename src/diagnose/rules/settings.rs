@@ -157,14 +157,9 @@ fn pending(m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
     } else if names.contains(&"listen-peer-urls")
         && !m.settings.values.keys().any(|name| name.ends_with("-urls"))
     {
+        let next = NextStep::etcdtop("diagnose again", "diagnose").after("restart it");
         let line = sentence!("{} has started before it was configured, and runs without its settings", m.row);
-        m.add(
-            found,
-            Severity::Warning,
-            &names,
-            line,
-            NextStep::from("restart it").then(NextStep::etcdtop("diagnose again", "diagnose")),
-        );
+        m.add(found, Severity::Warning, &names, line, next);
     } else if !names.is_empty() {
         let line = sentence!("{} of {} changed after its start", describe_flags(&names), m.row);
         let next = "restart it while all members are healthy, or undo the change";

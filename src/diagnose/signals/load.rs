@@ -6,13 +6,13 @@ use super::names;
 use super::resources::MIB;
 use super::signal::Measure::{Events, Gauge, Latency, Level, Poll, Progress, Rate, Ratio};
 use super::signal::{CounterStart, Limits, ONE, ROW, Scope, Signal, Subject, float};
-use super::thresholds::{LAG_CRITICAL, LAG_WARNING};
+
 use crate::advice::next_step::{Action, FixedStep};
 use crate::diagnose::finding::measurement::Unit;
 use crate::diagnose::finding::{Layer, Pane};
 use crate::model::host::clients::ClientOrder;
 use crate::model::log::Cause;
-use crate::model::member::SLOW_AFTER;
+use crate::model::member::{MAX_LAG, SLOW_AFTER};
 use crate::model::metrics::{GrpcMethod, Histogram, MethodStats};
 use crate::model::{ClusterEvidence, MemberView, MetricsSample};
 
@@ -25,8 +25,13 @@ const EFFECT: Signal = Signal {
     action: Some(Action::ShowSignals),
     ..ROW
 };
-const LAG: Limits =
-    Limits { note: float(LAG_WARNING), warning: float(LAG_WARNING), critical: float(LAG_CRITICAL) };
+const WRITE_LOAD: Signal = Signal {
+    layer: Layer::Load,
+    action: Some(Action::ShowWriters),
+    pane: Pane::Clients(ClientOrder::Writes),
+    ..ROW
+};
+const LAG: Limits = Limits { note: float(MAX_LAG), warning: float(MAX_LAG), critical: 10_000.0 };
 
 pub(super) static SIGNALS: &[Signal] = &[
     Signal {
@@ -48,7 +53,6 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: names::CLIENT_WRITES,
-        layer: Layer::Load,
         unit: Unit::BytesPerSecond,
         source: "etcd_network_client_grpc_received_bytes_total",
         measure: Rate(|s, _| s.client_received, ONE),
@@ -57,9 +61,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         past_text: "clients wrote {}",
         meaning: "Each member receives and stores every write.",
         next: &[FixedStep::advice("see who writes, and slow that client down")],
-        action: Some(Action::ShowWriters),
-        pane: Pane::Clients(ClientOrder::Writes),
-        ..ROW
+        ..WRITE_LOAD
     },
     Signal {
         name: "client_reads",
@@ -79,7 +81,6 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "request_size",
-        layer: Layer::Load,
         unit: Unit::Bytes,
         source: "etcd_network_client_grpc_received_bytes_total, grpc_server_handled_total",
         measure: Ratio(|s, _| s.client_received, all_calls),
@@ -88,13 +89,10 @@ pub(super) static SIGNALS: &[Signal] = &[
         past_text: "clients sent {} per request",
         meaning: "Other requests wait behind a large write, and its old values fill the db.",
         next: &[FixedStep::advice("see who writes, and slow that client down")],
-        action: Some(Action::ShowWriters),
-        pane: Pane::Clients(ClientOrder::Writes),
-        ..ROW
+        ..WRITE_LOAD
     },
     Signal {
         name: names::WRITES,
-        layer: Layer::Load,
         unit: Unit::PerSecond,
         source: "Status",
         measure: Progress(revision),
@@ -106,9 +104,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         can_delay: false,
         meaning: "The new revisions. A Kubernetes node makes one in 10 s. A high rate can be a client in a loop.",
         next: &[FixedStep::advice("see who writes")],
-        action: Some(Action::ShowWriters),
-        pane: Pane::Clients(ClientOrder::Writes),
-        ..ROW
+        ..WRITE_LOAD
     },
     Signal {
         name: "all_calls",

@@ -33,12 +33,19 @@ const MORE_MEMORY: &[FixedStep] = &[
     FixedStep::advice("if it keeps growing, compare the slow watchers and the bytes that clients read"),
 ];
 
+const WAL_FSYNC: Signal = Signal {
+    layer: Layer::Disk,
+    source: "etcd_disk_wal_fsync_duration_seconds",
+    next: SLOW_DISK,
+    cause: Some(Cause::SlowDisk),
+    ..ROW
+};
+const FROM_PROC: Signal = Signal { source: "/proc on its host", needs_host: true, ..ROW };
+
 pub(super) static SIGNALS: &[Signal] = &[
     Signal {
         name: "suspended",
         unit: Unit::Boolean,
-        source: "/proc on its host",
-        needs_host: true,
         measure: Level(|view, m| Some((view.known_host(m)?.state == ProcessState::Suspended).into())),
         stall: Some(1.0),
         text: "the process is suspended",
@@ -47,7 +54,7 @@ pub(super) static SIGNALS: &[Signal] = &[
             "unless you have suspended it on purpose, continue the process",
             "kill -CONT {pid}",
         )],
-        ..ROW
+        ..FROM_PROC
     },
     Signal {
         name: "running_for",
@@ -106,9 +113,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: names::FSYNC,
-        layer: Layer::Disk,
         unit: Unit::Seconds,
-        source: "etcd_disk_wal_fsync_duration_seconds",
         measure: Latency(0.99, |s, _| s.wal_fsync.as_ref()),
         is_detailed: true,
         limits: Limits::of_latency(&FSYNC),
@@ -116,50 +121,36 @@ pub(super) static SIGNALS: &[Signal] = &[
         past_text: "fsync took {}",
         meaning: "Every write waits until a majority has it on disk. Above 1 s, the cluster can lose its \
             leader.",
-        next: SLOW_DISK,
-        cause: Some(Cause::SlowDisk),
-        ..ROW
+        ..WAL_FSYNC
     },
     Signal {
         name: "fsync_median",
-        layer: Layer::Disk,
         unit: Unit::Seconds,
-        source: "etcd_disk_wal_fsync_duration_seconds",
         measure: Latency(0.5, |s, _| s.wal_fsync.as_ref()),
         limits: Limits::warning(0.1, 0.1),
         text: "the median fsync takes {}",
         past_text: "the median fsync took {}",
         meaning: "A disk that is always slow limits the writes of each client.",
-        next: SLOW_DISK,
-        cause: Some(Cause::SlowDisk),
-        ..ROW
+        ..WAL_FSYNC
     },
     Signal {
         name: "slowest_fsync",
-        layer: Layer::Disk,
         unit: Unit::Seconds,
-        source: "etcd_disk_wal_fsync_duration_seconds",
         measure: Latency(1.0, |s, _| s.wal_fsync.as_ref()),
         stall: Some(1.0),
         text: "fsync takes {}",
         meaning: "etcd counts its calls in buckets, so only a bound is known.",
-        next: SLOW_DISK,
-        cause: Some(Cause::SlowDisk),
-        ..ROW
+        ..WAL_FSYNC
     },
     Signal {
         name: "fsync_stalls",
-        layer: Layer::Disk,
         unit: Unit::Events,
-        source: "etcd_disk_wal_fsync_duration_seconds",
         measure: Events(|s, _| Some(s.wal_fsync.as_ref()?.count_above(Duration::from_secs(1))), 0.0),
         limits: Limits::warning(0.0, 2.0),
         text: "the disk has stalled {} for over 1 s",
         past_text: "the disk stalled {} for over 1 s",
         meaning: "A p99 misses these stalls, because a stalled disk finishes few writes.",
-        next: SLOW_DISK,
-        cause: Some(Cause::SlowDisk),
-        ..ROW
+        ..WAL_FSYNC
     },
     Signal {
         name: "logged_fsync",
@@ -271,22 +262,18 @@ pub(super) static SIGNALS: &[Signal] = &[
         name: "cpu_steal",
         layer: Layer::Cpu,
         unit: Unit::Share,
-        source: "/proc on its host",
-        needs_host: true,
         measure: Level(|view, m| view.known_host(m)?.cpu_wait.ok()?.steal),
         limits: Limits::note(0.2),
         text: "other virtual machines take {} of the CPU",
         past_text: "other virtual machines took {} of the CPU",
         meaning: "The hypervisor gives this time to other machines.",
         next: &[FixedStep::advice("give its virtual machine CPUs that it does not share")],
-        ..ROW
+        ..FROM_PROC
     },
     Signal {
         name: "cpu_wait",
         layer: Layer::Cpu,
         unit: Unit::Share,
-        source: "/proc on its host",
-        needs_host: true,
         measure: Level(|view, m| view.known_host(m)?.cpu_wait.ok()?.waiting),
         limits: Limits::note(0.5),
         text: "etcd waits for a CPU {} of the time",
@@ -296,7 +283,7 @@ pub(super) static SIGNALS: &[Signal] = &[
             FixedStep::shell("find the busy programs on its host", "top"),
             FixedStep::advice("move them away, or add CPUs"),
         ],
-        ..ROW
+        ..FROM_PROC
     },
     Signal {
         name: "memory_limit",
@@ -316,15 +303,13 @@ pub(super) static SIGNALS: &[Signal] = &[
         name: "swap",
         layer: Layer::Memory,
         unit: Unit::Bytes,
-        source: "/proc on its host",
-        needs_host: true,
         measure: Level(|view, m| Some(view.known_host(m)?.memory.ok()?.swapped.as_f64())),
         limits: Limits::note(64.0 * MIB),
         text: "{} of the memory of etcd are in swap",
         past_text: "{} of the memory of etcd were in swap",
         meaning: "etcd waits for the disk when it needs this memory.",
         next: &[FixedStep::advice("give it more memory, then turn off swap on its host")],
-        ..ROW
+        ..FROM_PROC
     },
     Signal {
         name: "memory",

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use crate::model::member::MAX_LAG;
-
 use crate::model::{Bytes, Severity};
 
 /// Db size above which a finding is a warning, in percent of the quota. From etcd-defrag.
@@ -34,11 +32,6 @@ pub fn fragmentation(size: Bytes, in_use: Bytes, quota: Option<Bytes>) -> Option
     let is_worth_it = free > LARGE && in_use.share_of(size) < to_share(IN_USE_NOTE);
     (is_worth_it || size.share_of(quota) > limit && free.share_of(quota) > 0.05).then_some(Severity::Note)
 }
-
-/// Entries above which any lag is a warning.
-pub const LAG_WARNING: u64 = MAX_LAG;
-/// Entries above which a lag is critical.
-pub const LAG_CRITICAL: u64 = 10_000;
 
 pub fn to_share(percent: u8) -> f64 {
     f64::from(percent) / 100.0

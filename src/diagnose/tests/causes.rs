@@ -3,7 +3,7 @@
 use jiff::SignedDuration;
 
 use super::incidents::with_local;
-use super::{changed, clean, diagnosed, findings_after, quota, size};
+use super::{changed, clean, diagnosed, findings_after, leaderless, log, quota, size};
 use crate::advice::next_step::Action;
 use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::incident::merge;
@@ -15,17 +15,10 @@ use crate::model::host::peer_probe::PortState::{Open, Unreachable};
 use crate::model::host::peer_probe::{CertificateState, PeerProbe, PortState};
 use crate::model::keys::{KeyGroup, SizeEstimate};
 use crate::model::log::{Cause, LogError, LogReport};
-use crate::model::{
-    Alarm, AlarmKind, Bytes, ClusterEvidence, Endpoint, MemberId, MemberState, Revision, Severity,
-};
+use crate::model::{Alarm, AlarmKind, Bytes, ClusterEvidence, Endpoint, MemberState, Revision};
 use crate::testing::{test_time, with_host, with_state};
 
 const HEALTHY: MemberState = MemberState::Ok;
-
-fn finding(rule: RuleId, member: u64, severity: Severity) -> Finding {
-    let finding = Finding::new(rule, Some(MemberId(member)), severity, rule.as_str(), "", "");
-    finding.rule().complete(finding)
-}
 
 fn rules(findings: &[Finding]) -> Vec<RuleId> {
     findings.iter().filter(|f| f.severity > Note).map(|f| f.key.rule).collect()
@@ -111,14 +104,15 @@ fn closed_peer_port_of_a_member_that_has_exited_is_no_cause() {
 
 #[test]
 fn logged_cause_replaces_the_outage_of_its_member_and_stands_before_that_of_others() {
-    let mut outage = finding(RuleId::NoLeader, 1, Critical);
-    outage.members.push(MemberKey::Id(MemberId(2)));
-    let logged = Finding {
-        cause: Some(Cause::PeerDistrust),
-        layer: Some(Layer::Process),
-        ..finding(RuleId::LogWarning, 1, Warning)
-    };
-    let merged = merge(&clean(), vec![outage, finding(RuleId::MemberNotServing, 1, Critical), logged]);
+    let member = MemberKey::of(&clean().members[0]);
+    let mut found = diagnosed(&leaderless(2))[0].parts().to_vec();
+    found.truncate(1);
+    found.extend(diagnosed(&with_state(clean(), 0, Hung, "why")));
+    let logged =
+        log::judge(log::log(&[log::group(Cause::PeerDistrust, &[45, 35, 25, 15, 5], 0)], &[])).remove(0);
+    assert_eq!((logged.layer, logged.severity), (Some(Layer::Process), Warning));
+    found.push(Finding { members: vec![member], ..logged });
+    let merged = merge(&clean(), found);
     assert_eq!(rules(&merged), [RuleId::LogWarning, RuleId::NoLeader]);
     assert_eq!((merged[0].severity, merged[0].parts().len()), (Critical, 2));
 }

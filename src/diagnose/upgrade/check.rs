@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use crate::advice::next_step::{NextStep, Reader};
+use crate::diagnose::FindingKind;
 use crate::model::{ConnectionFlags, Severity};
 
 /// Result of one check before an upgrade. All texts are escaped.
@@ -18,6 +19,8 @@ pub struct UpgradeCheck {
 #[derive(Debug, Serialize)]
 pub struct UpgradeFinding {
     pub name: &'static str,
+    #[serde(skip)]
+    pub(super) kind: FindingKind,
     pub severity: Severity,
     pub line: String,
     pub evidence: Vec<String>,
@@ -41,11 +44,11 @@ impl UpgradeCheck {
         severity: Severity,
         line: String,
         next: impl Into<NextStep>,
-    ) {
-        let next: NextStep = next.into();
-        #[cfg(test)]
-        next.assert_short_steps();
-        self.findings.push(UpgradeFinding { name, severity, line, evidence: Vec::new(), next });
+    ) -> &mut UpgradeFinding {
+        let (kind, next) = (FindingKind::Other, next.into());
+        self.findings.push(UpgradeFinding { name, kind, severity, line, evidence: Vec::new(), next });
+        let last = self.findings.len() - 1;
+        &mut self.findings[last]
     }
 
     /// Returns the worst severity, or `None` without a finding. The check can still be incomplete.

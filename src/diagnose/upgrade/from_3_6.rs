@@ -10,7 +10,7 @@ use super::check::UpgradeCheck;
 use super::evidence::UpgradeEvidence;
 use crate::model::cluster::upgrade::minor_of;
 use crate::model::version::V3_6;
-use crate::model::{ClusterView, MemberView, Part, Sentence, Severity};
+use crate::model::{ClusterView, MemberView, Part, Severity};
 
 /// The default of `--snapshot-count` in 3.6.
 const SNAPSHOT_COUNT: u64 = 10_000;
@@ -70,8 +70,7 @@ pub(super) fn check_wal(view: &ClusterView, evidence: &UpgradeEvidence) -> Optio
     (!members.is_empty()).then_some(check)
 }
 
-fn labels_with(members: &[&MemberView], evidence: &UpgradeEvidence, state: OldEntries) -> Option<String> {
-    let labels =
-        Sentence::from_members(members.iter().copied().filter(|m| old_entries(m, evidence) == state));
-    (!labels.is_empty()).then(|| labels.to_string())
+fn labels_with(members: &[&MemberView], evidence: &UpgradeEvidence, state: OldEntries) -> Option<Part> {
+    let labels = Part::members(members.iter().copied().filter(|m| old_entries(m, evidence) == state));
+    (!labels.is_empty()).then_some(labels)
 }

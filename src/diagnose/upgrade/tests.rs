@@ -1,3 +1,4 @@
+use super::check::UpgradeFinding;
 use super::*;
 use crate::diagnose::history::ClusterHistory;
 use crate::model::membership::MemberRecord;

@@ -122,6 +122,17 @@ impl ClusterEvidence {
         self.member_evidence.iter().position(|(row, _)| row.id == m.id && row.endpoint == m.endpoint)
     }
 
+    /// Returns the etcd of this host with its row.
+    pub(crate) fn local_row(&self) -> Option<(&LocalEtcd, &MemberView)> {
+        let etcd = self.local_etcd.as_deref()?;
+        Some((etcd, self.row_of(etcd)?))
+    }
+
+    /// Returns the etcd of this host if `m` is its row.
+    pub(crate) fn local_etcd_of(&self, m: &MemberView) -> Option<&LocalEtcd> {
+        self.local_row().filter(|(_, row)| *row == m).map(|(etcd, _)| etcd)
+    }
+
     /// Returns `None` unless the member runs on this host, and the host could be read.
     pub fn known_host(&self, m: &MemberView) -> Option<&MemberHost> {
         self.of(m).host.as_deref()?.as_ref().ok()

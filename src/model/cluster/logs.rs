@@ -18,8 +18,7 @@ impl ClusterEvidence {
 
     /// Returns the log that was read because the member is not healthy.
     pub(crate) fn inspected_log(&self, m: &MemberView) -> Option<&LogReport> {
-        let local =
-            self.local_etcd.as_deref().filter(|etcd| !m.state.is_healthy() && self.row_of(etcd) == Some(m));
+        let local = self.local_etcd_of(m).filter(|_| !m.state.is_healthy());
         local.and_then(|etcd| etcd.log.as_ref()).or_else(|| self.pod_report_of(m)?.log.as_ref())
     }
 

@@ -62,9 +62,15 @@ impl Part {
 }
 
 impl Sentence {
-    /// Returns [`Part::members`] as a sentence. It is empty without members.
-    pub fn from_members<'a>(members: impl IntoIterator<Item = &'a MemberView>) -> Self {
-        Part::members(members).into()
+    /// Links the members of [`Self::from_names`] to their rows, if they have one.
+    #[must_use]
+    pub(crate) fn with_rows(mut self, view: &ClusterView) -> Self {
+        for member in self.members_mut() {
+            if let Some(m) = view.members.iter().find(|m| m.label() == member.name) {
+                *member = NamedMember::of(m);
+            }
+        }
+        self
     }
 
     /// Gives the members the short names of `view`, for a sentence from a file or from another process.

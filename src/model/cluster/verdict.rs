@@ -5,8 +5,8 @@ use serde::Serialize;
 use super::FULL_SHARE;
 use crate::model::member::NO_PASSWORD;
 use crate::model::{
-    AlarmKind, ClusterEvidence, ClusterView, Conflict, Endpoint, MemberState, MemberView, Outage, Sentence,
-    Severity, sentence,
+    AlarmKind, ClusterEvidence, ClusterView, Conflict, Endpoint, MemberState, MemberView, Outage, Part,
+    Sentence, Severity, sentence,
 };
 
 /// State of the whole cluster. The worst one is the greatest.
@@ -144,10 +144,10 @@ pub fn assess_cluster(evidence: &ClusterEvidence) -> Verdict {
     let out_of_reach = evidence.members.iter().filter(|m| m.state == MemberState::OutOfReach);
     let (not_asked, hidden): (Vec<_>, Vec<_>) = out_of_reach.partition(|m| m.is_password_withheld);
     if !hidden.is_empty() {
-        parts.push(sentence!("{} not reachable from this host", Sentence::from_members(hidden)));
+        parts.push(sentence!("{} not reachable from this host", Part::members(hidden)));
     }
     if !not_asked.is_empty() {
-        parts.push(sentence!("{} not asked: {NO_PASSWORD}", Sentence::from_members(not_asked)));
+        parts.push(sentence!("{} not asked: {NO_PASSWORD}", Part::members(not_asked)));
     }
     Verdict::new(VerdictKind::Healthy, Sentence::from_clauses(parts))
 }
@@ -208,7 +208,7 @@ fn problems(view: &ClusterView) -> Vec<Sentence> {
 fn describe_group(group: &[&MemberView]) -> Sentence {
     let Some(m) = group.first() else { return Sentence::default() };
     let what = m.state.predicate(group.len());
-    let names = Sentence::from_members(group.iter().copied());
+    let names = Part::members(group.iter().copied());
     // The reason of one member may not hold for the others.
     let detail = m.detail.as_ref().filter(|d| group.iter().all(|other| other.detail.as_ref() == Some(*d)));
     match detail {

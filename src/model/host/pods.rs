@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::model::endpoint::DEFAULT_CLIENT_PORT;
+use crate::model::endpoint::{DEFAULT_CLIENT_PORT, parse_urls};
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::log::LogReport;
 use crate::model::{Endpoint, UntrustedText};
@@ -88,7 +88,7 @@ impl PodCluster {
     /// The result is `None` if that is not a valid name.
     pub(crate) fn endpoint_of(&self, member: &str, peer_urls: &[UntrustedText]) -> Option<Endpoint> {
         let usual_name = if self.is_control_plane { format!("etcd-{member}") } else { member.to_owned() };
-        let urls: Vec<_> = peer_urls.iter().filter_map(|url| Endpoint::parse(url.raw()).ok()).collect();
+        let urls = parse_urls(peer_urls);
         let by_name = self.pods.iter().find(|pod| pod.name == usual_name);
         let by_url = self.pods.iter().find(|pod| urls.iter().any(|url| pod.has_host(url.host())));
         let known = by_name.or(by_url);

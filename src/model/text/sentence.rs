@@ -52,6 +52,15 @@ impl Part {
     /// The place of a value that [`Sentence::with_value`] sets later.
     pub const VALUE: Self = Self::Value(String::new());
 
+    /// Returns whether it has no words, or no members.
+    pub const fn is_empty(&self) -> bool {
+        match self {
+            Self::Words(words) => words.is_empty(),
+            Self::Members(group) => group.members.is_empty(),
+            _ => false,
+        }
+    }
+
     fn named_members(&self) -> &[NamedMember] {
         match self {
             Self::Member(member) => std::slice::from_ref(member),
@@ -152,7 +161,21 @@ impl Sentence {
         items.fold(Self::default(), Self::with::<Self>)
     }
 
-    /// Like [`Self::from_members`], for members that have no row, such as those in the files of etcd.
+    /// Replaces each `{name}` in a text of a table by `value(name)`. With `None`, the braces stay.
+    /// It makes one pass, so a value cannot contain a placeholder.
+    pub(crate) fn from_template(template: &str, value: impl Fn(&str) -> Option<Self>) -> Self {
+        let mut pieces = template.split('{');
+        let mut sentence = Self::from(pieces.next().unwrap_or_default());
+        for piece in pieces {
+            match piece.split_once('}').and_then(|(name, rest)| Some(value(name)?.with(rest))) {
+                Some(filled) => sentence.push(filled),
+                None => sentence.push(format!("{{{piece}")),
+            }
+        }
+        sentence
+    }
+
+    /// Like [`Part::members`], for members that have no row, such as those in the files of etcd.
     pub fn from_names<'a>(names: impl IntoIterator<Item = &'a UntrustedText>) -> Self {
         Part::Members(names.into_iter().map(NamedMember::from_name).collect_vec().into()).into()
     }
@@ -204,6 +227,18 @@ impl Sentence {
             }
         }
         text
+    }
+
+    /// Starts the sentence with a capital letter. Members, commands and names such as `etcd` stay as they are.
+    #[must_use]
+    pub(crate) fn capitalized(mut self) -> Self {
+        if let Some(Part::Words(words)) = self.parts.first_mut()
+            && !words.starts_with("etcd")
+            && let Some(first) = words.get_mut(..1)
+        {
+            first.make_ascii_uppercase();
+        }
+        self
     }
 
     /// Returns each member once, in the order of the sentence.
@@ -270,12 +305,7 @@ impl fmt::Display for Sentence {
 
 impl From<Part> for Sentence {
     fn from(part: Part) -> Self {
-        let is_empty = match &part {
-            Part::Words(words) => words.is_empty(),
-            Part::Members(group) => group.members.is_empty(),
-            _ => false,
-        };
-        Self { parts: if is_empty { Vec::new() } else { vec![part] } }
+        Self { parts: if part.is_empty() { Vec::new() } else { vec![part] } }
     }
 }
 
@@ -392,6 +422,20 @@ mod tests {
             Part::Command("ls".into()),
         ];
         assert_eq!(sentence!("{} has {count}: {}", &view.members[0], inner).parts(), expected);
+    }
+
+    #[test]
+    fn member_keeps_its_name_at_the_start_of_a_sentence() {
+        let member = NamedMember::from_name(&"alpha".into());
+        let sentences = [sentence!("{} votes", member), "etcd votes".into(), "it votes".into()];
+        assert_eq!(sentences.map(Sentence::capitalized), ["alpha votes", "etcd votes", "It votes"]);
+    }
+
+    #[test]
+    fn template_keeps_unknown_braces_and_does_not_fill_values() {
+        let filled =
+            Sentence::from_template("{a} {\"b\":{a}} {c} {", |name| (name == "a").then(|| "{a}!".into()));
+        assert_eq!(filled, "{a}! {\"b\":{a}!} {c} {");
     }
 
     #[test]

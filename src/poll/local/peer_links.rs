@@ -9,6 +9,7 @@ use itertools::Itertools;
 
 use crate::etcd::probe::probe_addresses;
 use crate::host::{SoughtPeer, read_peer_links};
+use crate::model::endpoint::parse_urls;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::peer_link::PeerLink;
 use crate::model::{ClusterView, Endpoint, UntrustedText};
@@ -93,10 +94,6 @@ fn known_members(view: &ClusterView, etcd: &LocalEtcd) -> Vec<SoughtPeer> {
 
 fn sought(name: &UntrustedText, urls: &[UntrustedText]) -> SoughtPeer {
     SoughtPeer { name: name.clone(), urls: parse_urls(urls), addresses: Vec::new() }
-}
-
-fn parse_urls(urls: &[UntrustedText]) -> Vec<Endpoint> {
-    urls.iter().filter_map(|url| Endpoint::parse(url.raw()).ok()).collect()
 }
 
 async fn find_addresses(reader: &LinkReader, peer: &mut SoughtPeer, etcd: &LocalEtcd) {

@@ -333,10 +333,6 @@ fn has_slow_writes(
     }
 }
 
-pub(super) fn client_endpoints(member: &ListedMember) -> Vec<Endpoint> {
-    member.client_urls.iter().filter_map(|url| Endpoint::parse(url.raw()).ok()).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -35,10 +35,7 @@ fn generated_pages_are_current() {
         ("guides/course.md", with_sections("guides/course.md", &super::lab_pages::course())),
         ("reference/scenarios.md", with_sections("reference/scenarios.md", &super::lab_pages::scenarios())),
         ("reference/messages.md", with_sections("reference/messages.md", &sections::messages())),
-        (
-            "reference/etcd-settings.md",
-            with_table("reference/etcd-settings.md", &etcdtop::model::host::settings::table::markdown()),
-        ),
+        ("reference/etcd-settings.md", with_table("reference/etcd-settings.md", &sections::settings_table())),
         ("reference/states.md", with_table("reference/states.md", &crate::diagnose::states::table())),
         (
             "reference/keys.md",

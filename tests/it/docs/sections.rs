@@ -7,6 +7,8 @@ use etcdtop::diagnose::{Direction, Onset, RULE_GROUPS};
 use etcdtop::glossary::GLOSSARY;
 use etcdtop::host::log::messages::texts_of;
 use etcdtop::model::ConnectionFlags;
+use etcdtop::model::host::settings::table::SETTINGS;
+use etcdtop::model::host::settings::table::Treatment::{Compared, Skipped};
 use etcdtop::model::installation::InstallationKind;
 use etcdtop::model::log::Cause;
 use etcdtop::model::version::known_defects::{DEFECTS, Defect};
@@ -135,4 +137,20 @@ pub fn sections() -> String {
             .join("")
     };
     TABLE.lines().map(describe).collect()
+}
+
+/// Returns the table of `docs/reference/etcd-settings.md`.
+pub fn settings_table() -> String {
+    let mut table = String::from("| setting | is compared with |\n|---|---|\n");
+    for (names, treatment) in SETTINGS {
+        let mut flags = names.split_whitespace().map(|name| format!("`--{name}`"));
+        table += &match treatment {
+            Compared(state) => format!("| {} | {state} |\n", flags.join(", ")),
+            Skipped(reason) => {
+                let first = flags.by_ref().take(2).join(", ");
+                format!("| {first} and {} more | nothing: they {reason} |\n", flags.count())
+            }
+        };
+    }
+    table
 }

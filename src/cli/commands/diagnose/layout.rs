@@ -5,7 +5,7 @@ use unicode_width::UnicodeWidthStr;
 
 use crate::cli::output::{prefixed, table, terminal_width, wrap_note};
 use crate::model::Sentence;
-use crate::model::text::wrap;
+use crate::model::text::{printable, wrap, wrap_hanging};
 
 /// A narrower column of text is hard to read.
 const MIN_TEXT_WIDTH: usize = 16;
@@ -18,7 +18,7 @@ pub(super) fn output_width() -> Option<u16> {
 
 /// Returns `text` after `start`. Its next lines begin further right, so that they do not look like a new text.
 pub(super) fn paragraph(start: &str, text: impl Into<Sentence>) -> String {
-    wrap_after(start, text.into(), start.width() + 3, output_width())
+    wrap_after(start, text.into(), "   ", output_width())
 }
 
 pub(super) fn paragraphs(start: &str, texts: impl IntoIterator<Item: Into<Sentence>>) -> String {
@@ -28,10 +28,10 @@ pub(super) fn paragraphs(start: &str, texts: impl IntoIterator<Item: Into<Senten
 /// Returns a row of a table. `cells` are already padded, and `text` continues in the last column.
 pub(super) fn row(cells: &[&str], text: impl Into<Sentence>) -> String {
     let start = cells.join(GAP) + GAP;
-    wrap_after(&start, text.into(), start.width(), output_width())
+    wrap_after(&start, text.into(), "", output_width())
 }
 
-fn wrap_after(start: &str, text: Sentence, indent: usize, width: Option<u16>) -> String {
+fn wrap_after(start: &str, text: Sentence, indent: &str, width: Option<u16>) -> String {
     let room_after = |used: usize| width.map(|width| width.saturating_sub(used.try_into().unwrap_or(width)));
     let lines = wrap_note(&text, room_after(start.width()));
     if lines.len() < 2 {
@@ -40,8 +40,9 @@ fn wrap_after(start: &str, text: Sentence, indent: usize, width: Option<u16>) ->
     if room_after(start.width() + MIN_TEXT_WIDTH) == Some(0) {
         return format!("{}\n{}", start.trim_end(), prefixed(GAP, wrap_note(text, room_after(GAP.len()))));
     }
-    let others = wrap_note(lines[1..].join(" "), room_after(indent));
-    format!("{start}{}\n{}", lines[0], prefixed(&" ".repeat(indent), others))
+    let room = usize::from(room_after(start.width()).unwrap_or(u16::MAX));
+    let lines = wrap_hanging(&printable(&text.to_string()), room, indent);
+    format!("{start}{}\n", lines.join(&format!("\n{}", " ".repeat(start.width()))))
 }
 
 /// Returns a table with a label, a column for each member, and a last column.
@@ -82,11 +83,11 @@ mod tests {
     #[test]
     fn text_continues_at_its_indent() {
         for (start, text, indent, expected) in [
-            ("critical  ", "m3 is hung: no response at all", 10, "m3 is hung: no\n          response at all"),
+            ("critical  ", "m3 is hung: no response at all", "", "m3 is hung: no\n          response at all"),
             (
                 "  ",
                 "1. Start etcd there if its data is good.",
-                5,
+                "   ",
                 "1. Start etcd there if its\n     data is good.",
             ),
         ] {
@@ -96,7 +97,7 @@ mod tests {
 
     #[test]
     fn text_starts_below_a_start_that_leaves_it_no_room() {
-        let text = wrap_after("14:01:12  control-1  ", "became the leader".into(), 21, Some(30));
+        let text = wrap_after("14:01:12  control-1  ", "became the leader".into(), "", Some(30));
         assert_eq!(text, "14:01:12  control-1\n  became the leader\n");
     }
 
@@ -104,7 +105,7 @@ mod tests {
     fn command_stays_whole() {
         let command = "tail --lines 100 /var/log/etcd.log";
         let text = crate::model::Part::Command(command.into()).into();
-        assert_eq!(wrap_after("  ", text, 5, Some(30)), format!("  {command}\n"));
+        assert_eq!(wrap_after("  ", text, "   ", Some(30)), format!("  {command}\n"));
     }
 
     #[test]

@@ -43,7 +43,7 @@ pub struct DiagnosisReport<'k> {
     /// Whether a member was scraped twice.
     has_rates: bool,
     /// The result of the hash check, or why it failed. `None` if it was not requested.
-    hashes: Option<Result<HashCheck>>,
+    pub(super) hashes: Option<Result<HashCheck>>,
     pub(super) client_access: Vec<HostRow>,
 }
 
@@ -82,33 +82,28 @@ impl<'k> DiagnosisReport<'k> {
         let Diagnosis { verdict, findings, ended, signals, .. } = diagnosis;
         let mut members = view.members.iter().filter_map(|m| m.id);
         Self {
-            keys,
             name: printable(&settings.cluster_name(view.cluster_id)).into_owned(),
-            view: Arc::clone(view),
-            verdict,
-            findings,
             ended,
             recent,
             signals,
             not_read: collector.not_read(),
             observed: history.span(),
             has_rates: members.any(|id| !history.scrape_window(view, id, NOW).is_empty()),
-            hashes: None,
-            client_access: Vec::new(),
+            ..Self::from_findings(keys, Arc::clone(view), verdict, findings)
         }
     }
 
-    /// Creates the report of a cluster from Prometheus, which has only findings.
+    /// Creates a report that has only findings, as for a cluster from Prometheus.
     pub fn from_findings(
         keys: &'k Keymap,
-        evidence: ClusterEvidence,
+        evidence: impl Into<Arc<ClusterEvidence>>,
         verdict: Verdict,
         findings: Vec<Finding>,
     ) -> Self {
         Self {
             keys,
             name: String::new(),
-            view: Arc::new(evidence),
+            view: evidence.into(),
             verdict,
             findings,
             ended: Vec::new(),
@@ -120,10 +115,6 @@ impl<'k> DiagnosisReport<'k> {
             hashes: None,
             client_access: Vec::new(),
         }
-    }
-
-    pub(super) fn with_hashes(self, hashes: Option<Result<HashCheck>>) -> Self {
-        Self { hashes, ..self }
     }
 
     pub fn json(&self) -> DiagnosisJson<'_> {

@@ -205,7 +205,7 @@ impl Health {
         let is_served = matches!(self.verdict.kind, VerdictKind::Healthy | VerdictKind::Warning);
         let failed: Vec<_> =
             self.members.iter().filter(|m| is_served && !m.is_working() && !m.is_exempt).collect();
-        let Some(first) = failed.first() else { return verdict_line(&self.verdict) };
+        let Some(first) = failed.first() else { return verdict_line(&self.verdict).to_string() };
         let error = first.error.as_ref().map_or_else(String::new, |e| format!(": {}", printable(e)));
         if failed.len() == self.members.len() {
             format!("no read succeeds{error}")

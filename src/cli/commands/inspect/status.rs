@@ -203,7 +203,7 @@ fn format_table(name: &str, evidence: &ClusterEvidence, verdict: &Verdict, width
     if width.is_none() || !is_repeated {
         out.push_str(&fitted_sentence(&format!("alarms: {}", describe_alarms(evidence)), width));
     }
-    out.push_str(&fitted_sentence(&verdict_line(verdict), width));
+    out.push_str(&fitted_sentence(&verdict_line(verdict).to_string(), width));
     if let (Some(n), VerdictKind::Healthy) = (evidence.tolerated_failures(), verdict.kind) {
         out.push_str(&format!("{}, {}\n", evidence.describe_health(), tolerated_failures_text(n)));
     }

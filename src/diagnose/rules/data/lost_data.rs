@@ -1,7 +1,5 @@
 //! Rules about a cluster that has lost data or has split, although its members may respond.
 
-use itertools::Itertools;
-
 use super::split::{is_empty_cluster, is_left_behind, may_have_only_copy, waits_for_restore};
 use crate::advice::installation::{Procedure, Repairs};
 use crate::advice::next_step::{Action, Means, NextStep};
@@ -19,9 +17,7 @@ use crate::model::host::repair::{CopyKind, Peer, PeerState, RepairEvidence};
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::{printable, quoted_path};
 use crate::model::units::{age, time_between};
-use crate::model::{
-    ClusterEvidence, MemberView, NamedMember, Part, Sentence, Severity, UntrustedText, sentence,
-};
+use crate::model::{ClusterEvidence, MemberView, Part, Sentence, Severity, sentence};
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -91,8 +87,7 @@ fn changed(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
     let is_local = repair.is_some();
     let advice_on_keys = advise_on_keys(input, change, repair.as_ref().map(|(_, evidence)| evidence));
-    let down =
-        Sentence::from_members(input.view.members.iter().filter(|m| may_have_only_copy(input.view, m)));
+    let down = Part::members(input.view.members.iter().filter(|m| may_have_only_copy(input.view, m)));
     let repair = repair.filter(|(choice, e)| e.own.has_quorum && choice.repair != Repair::Nothing);
     // If this host reaches none of the other members, they probably still run.
     let repair = repair.filter(|(_, evidence)| {
@@ -149,8 +144,9 @@ fn advise_on_keys(
 }
 
 fn data_deleted(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let etcd = input.view.local_etcd.as_deref().filter(|etcd| etcd.has_deleted_db);
-    let Some(m) = etcd.and_then(|etcd| input.view.row_of(etcd)).filter(|m| m.state.is_responding()) else {
+    let Some((_, m)) =
+        input.view.local_row().filter(|(etcd, m)| etcd.has_deleted_db && m.state.is_responding())
+    else {
         return;
     };
     let line = sentence!("the db of {} was deleted: its data is lost when etcd stops", m);
@@ -166,8 +162,8 @@ fn separate(input: &Evidence<'_>, found: &mut FindingCollector) {
     let ours = sentence!("{} at revision {our_revision}", Part::members(view.responding()));
     for m in &view.members {
         let Some(other) = m.separate else { continue };
-        let blocked = view.local_etcd.as_deref().filter(|etcd| etcd.blocker.is_some());
-        if is_left_behind(view) || blocked.is_some_and(|etcd| view.row_of(etcd) == Some(m)) {
+
+        if is_left_behind(view) || view.local_etcd_of(m).is_some_and(|etcd| etcd.blocker.is_some()) {
             continue;
         }
         let revision = format_revision(other.revision);
@@ -193,11 +189,6 @@ fn separate(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
 }
 
-fn peer_member(evidence: &ClusterEvidence, name: &UntrustedText) -> NamedMember {
-    let label = name.to_string();
-    NamedMember::with_label(evidence.members.iter().find(|m| m.label() == label), label)
-}
-
 /// The member list of a restored cluster does not have the old members, so only the old data of this host
 /// leads to them.
 fn old_cluster(
@@ -206,15 +197,15 @@ fn old_cluster(
     ours: &Sentence,
     found: &mut FindingCollector,
 ) {
-    let old = Sentence::from_names(old_members(repair).into_iter().map(Peer::label));
+    let old = Sentence::from_names(old_members(repair).into_iter().map(Peer::label)).with_rows(evidence);
     let choice = choose_repair(repair);
     if let Repair::KeepOneCluster { others, revision } = &choice.repair {
         let revision = revision.map_or_else(|| "unknown".into(), format_revision);
-        let others = others.iter().map(|name| peer_member(evidence, name)).collect_vec();
+
         let line = sentence!(
             "two clusters accept writes: {}, and {} at revision {revision}",
             ours.clone(),
-            Part::Members(others.into())
+            Sentence::from_names(others).with_rows(evidence)
         );
         let common =
             repair.copies.iter().find(|copy| copy.kind == CopyKind::OldData && repair.own.is_restored());
@@ -223,24 +214,17 @@ fn old_cluster(
         });
         found.add(Severity::Critical, None, line, advise(repair, &choice)).extend_evidence(common);
     } else if repair.own.is_restored() && !old.is_empty() {
-        let peers = Part::Members(
-            old_members(repair)
-                .iter()
-                .map(|peer| peer_member(evidence, peer.label()))
-                .collect::<Vec<_>>()
-                .into(),
-        );
-        let line = sentence!("etcd on {} runs with the data from before the restore", peers.clone());
+        let line = sentence!("etcd on {} runs with the data from before the restore", &old);
         let f = found.add(Severity::Warning, None, line, advise_on_old_members(&old));
-        f.past_statement = sentence!("etcd on {} ran with the data from before the restore", peers);
+        f.past_statement = sentence!("etcd on {} ran with the data from before the restore", old);
     }
 }
 
 /// Returns whether the member of this host has the id that its restore has given to the cluster.
 /// `None` if either is unknown.
 fn runs_with_restored_data(evidence: &ClusterEvidence) -> Option<bool> {
-    let etcd = evidence.local_etcd.as_deref()?;
-    let status = evidence.row_of(etcd).filter(|m| m.state.is_responding())?.status.as_ref()?;
+    let (etcd, m) = evidence.local_row().filter(|(_, m)| m.state.is_responding())?;
+    let status = m.status.as_ref()?;
     Some(status.cluster_id == etcd.restore.as_ref()?.cluster_id?)
 }
 
@@ -277,7 +261,7 @@ fn not_restored(input: &Evidence<'_>, found: &mut FindingCollector) {
         let next = "stop etcd, and restore it again with the --wal-dir of its settings";
         found.add(Severity::Critical, None, line, next);
     }
-    let restored = Sentence::from_members(view.members.iter().filter(|m| m.separate.is_some()));
+    let restored = Part::members(view.members.iter().filter(|m| m.separate.is_some()));
     let restored_host = view.members.iter().find(|m| m.separate.is_some()).and_then(host_of);
     let restored_host = restored_host.unwrap_or_else(|| "a restored host".into());
     let installation = view.installation();
@@ -305,7 +289,7 @@ fn advise_restore_of(etcd: &LocalEtcd, m: &MemberView) -> NextStep {
     let Some(restore) = &etcd.restore else { return "restore the same snapshot".into() };
     let stop = if etcd.installation.is_active_static_pod() { "" } else { ", and stop etcd" };
     let restore = match restore.other_members.iter().find(|(member, _)| *member == m.name) {
-        Some((_, arguments)) => NextStep::new("restore it", Means::Offline(arguments.to_string())),
+        Some((_, arguments)) => NextStep::offline("restore it", arguments.to_string()),
         None => format!("restore it with --restore-id={}", restore.id).into(),
     };
     restore.after(format!("get a copy of the same snapshot{stop}")).on(m)

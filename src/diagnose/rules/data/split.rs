@@ -9,11 +9,7 @@ use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView};
 pub fn may_have_only_copy(evidence: &ClusterEvidence, m: &MemberView) -> bool {
     let Some(change) = evidence.alarming_change() else { return false };
     let has_lost_data = change.before.cluster_id == change.after.cluster_id || change.is_emptied();
-    let is_local = evidence
-        .local_etcd
-        .as_deref()
-        .and_then(|etcd| evidence.row_of(etcd))
-        .is_some_and(|own| own.id == m.id);
+    let is_local = evidence.local_row().is_some_and(|(_, own)| own.id == m.id);
     let was_member = change.before.members.iter().any(|(_, name)| *name == m.name);
     has_lost_data && was_member && !is_local && m.state.has_problem() && !m.state.is_responding()
 }

@@ -81,17 +81,16 @@ fn has_no_other_members(input: &Evidence<'_>) -> bool {
 
 fn member_down(input: &Evidence<'_>, found: &mut FindingCollector) {
     let Some(etcd) = input.view.local_etcd.as_deref() else { return };
-    let Some(LocalCause { text, next }) = find_cause(input, etcd).or_else(|| interruption(input, etcd))
-    else {
+    let Some(cause) = find_cause(input, etcd).or_else(|| interruption(input, etcd)) else {
         return;
     };
     let row = input.view.row_of(etcd);
     // The repair of any cause ends with a start.
     let next = match choose(input) {
-        Some((evidence, choice)) => copy_first(&evidence, &choice.repair, next),
-        None => next,
+        Some((evidence, choice)) => copy_first(&evidence, &choice.repair, cause.next),
+        None => cause.next,
     };
-    let line = sentence!("{} {}", local_member(input.view, etcd), text);
+    let line = sentence!("{} {}", local_member(input.view, etcd), cause.text);
     let f = found.add(Severity::Critical, row.and_then(|m| m.id), line, next);
     f.members = input.view.members.iter().filter(|m| is_row_of(input, etcd, m)).map(MemberKey::of).collect();
     f.members.extend(row.is_none().then(|| MemberKey::Label(input.view.label_of_name(etcd.name.raw()))));
@@ -130,8 +129,14 @@ fn member_down(input: &Evidence<'_>, found: &mut FindingCollector) {
 
 struct LocalCause {
     /// The text follows the name of the member.
-    text: String,
+    text: Sentence,
     next: NextStep,
+}
+
+impl LocalCause {
+    fn new(text: impl Into<Sentence>, next: impl Into<NextStep>) -> Self {
+        Self { text: text.into(), next: next.into() }
+    }
 }
 
 fn find_cause(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
@@ -157,7 +162,7 @@ fn find_cause(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
         return cause;
     }
     if let Some((text, next)) = describe_settings_cause(input.view, etcd) {
-        return Some(LocalCause { text, next });
+        return Some(LocalCause::new(text, next));
     }
     // During `kubeadm join`, the kubelet starts the new member by itself.
     let needs_first_start =
@@ -238,7 +243,7 @@ fn advise_on_lost_data(input: &Evidence<'_>, etcd: &LocalEtcd) -> NextStep {
     }
     let path = etcd.data_dir.as_deref().map(quoted_path);
     let command = format!("recover quorum --dry-run --data-dir={}", path.as_deref().unwrap_or("DIR"));
-    NextStep::new("keep its data, and compare it with the other copies beside it", Means::Offline(command))
+    NextStep::offline("keep its data, and compare it with the other copies beside it", command)
         .after(replace.then(stop.after("continue only if they have none")))
 }
 
@@ -255,20 +260,21 @@ fn interruption(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
     let objections = repair_evidence(input.view).map(|evidence| check_new_cluster(&evidence, &request));
     let objection = objections.into_iter().flatten().find(|objection| objection.kind.is_blocking());
     let text = "is not fully restored: its restore was interrupted";
-    let undo = restore.undo_command.as_ref().map(|command| LocalCause {
-        text: "and its control plane were stopped by a restore, which is no longer needed".into(),
-        next: NextStep::shell("put the manifests back", command),
+    let undo = restore.undo_command.as_ref().map(|command| {
+        LocalCause::new(
+            "and its control plane were stopped by a restore, which is no longer needed",
+            NextStep::shell("put the manifests back", command),
+        )
     });
     match (&restore.arguments, objection) {
         (None, _) => undo,
         (_, Some(objection)) if objection.kind == ObjectionKind::ClusterIsBack && undo.is_some() => undo,
         (_, Some(objection)) => {
-            Some(LocalCause { text: format!("{text}, and {}", objection.reason), next: objection.next })
+            Some(LocalCause::new(sentence!("{text}, and {}", objection.reason), objection.next))
         }
-        (Some(arguments), None) => Some(LocalCause {
-            text: text.into(),
-            next: NextStep::new("resume it", Means::Offline(arguments.to_string())),
-        }),
+        (Some(arguments), None) => {
+            Some(LocalCause::new(text, NextStep::offline("resume it", arguments.to_string())))
+        }
     }
 }
 
@@ -287,19 +293,19 @@ fn displacement(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
     if known.is_some_and(|known| known.row().remedy.needs_new_data()) && !is_misleading {
         return None;
     }
-    Some(LocalCause { text: describe_cause(&evidence, &choice.repair)?, next: advise(&evidence, &choice) })
+    Some(LocalCause::new(describe_cause(&evidence, &choice.repair)?, advise(&evidence, &choice)))
 }
 
 fn hung_file(etcd: &LocalEtcd) -> Option<LocalCause> {
-    Some(LocalCause {
-        text: format!("is down, and it needs {}", etcd.hung_file.as_ref()?),
-        next: NextStep::from("repair that mount, or the server behind it").then(DIAGNOSE_AGAIN),
-    })
+    Some(LocalCause::new(
+        format!("is down, and it needs {}", etcd.hung_file.as_ref()?),
+        NextStep::from("repair that mount, or the server behind it").then(DIAGNOSE_AGAIN),
+    ))
 }
 
 fn container_problem(etcd: &LocalEtcd) -> Option<LocalCause> {
     let (text, next) = etcd.installation.explain_container(etcd.container_problem.as_ref()?);
-    Some(LocalCause { text, next })
+    Some(LocalCause::new(text, next))
 }
 
 fn invalid_definition(etcd: &LocalEtcd) -> Option<LocalCause> {
@@ -308,7 +314,7 @@ fn invalid_definition(etcd: &LocalEtcd) -> Option<LocalCause> {
         Some(_) => NextStep::from("correct that file").then(etcd.installation.start_advice()),
         None => "correct that file, and etcd starts by itself".into(),
     };
-    Some(LocalCause { text, next })
+    Some(LocalCause::new(text, next))
 }
 
 fn blockage(etcd: &LocalEtcd) -> Option<LocalCause> {
@@ -322,7 +328,7 @@ fn blockage(etcd: &LocalEtcd) -> Option<LocalCause> {
         _ if etcd.installation.is_active_static_pod() => "wait: etcd starts within 5 min".into(),
         _ => etcd.installation.start_advice(),
     };
-    Some(LocalCause { text: format!("does not start: {blocker}"), next: blocker.advice().then(then) })
+    Some(LocalCause::new(format!("does not start: {blocker}"), blocker.advice().then(then)))
 }
 
 /// An error of the host comes first: its repair keeps the data, and the damage may be its result.
@@ -338,10 +344,9 @@ fn exit_cause(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
     }
     let is_of_host = error.as_ref().and_then(|e| e.known).is_some_and(Cause::rules_out_damage);
     match etcd.data.as_ref().and_then(DataReport::damage) {
-        Some(damage) if !is_of_host => Some(LocalCause {
-            text: format!("does not start: {damage}"),
-            next: advise_on_lost_data(input, etcd),
-        }),
+        Some(damage) if !is_of_host => {
+            Some(LocalCause::new(format!("does not start: {damage}"), advise_on_lost_data(input, etcd)))
+        }
         _ => Some(from_log(input, etcd, "does not start", &error?)),
     }
 }
@@ -356,19 +361,19 @@ fn oom_kill(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
     let ago = age(time_between(last_at, input.view.at));
     let text = format!("was killed {ago} ago, because it has too little memory");
     (time_between(last_at, log.last_line_at?) < MAX_RESTART_DELAY)
-        .then(|| LocalCause { text, next: more_memory_advice() })
+        .then(|| LocalCause::new(text, more_memory_advice()))
 }
 
 fn from_log(input: &Evidence<'_>, etcd: &LocalEtcd, state: &str, error: &LogError) -> LocalCause {
     if let Some((text, next)) =
         describe_denied_file(etcd, Some(error)).or_else(|| describe_unmounted_file(etcd, error))
     {
-        return LocalCause { text: format!("{state}: {text}. Its log says: {}", error.quote), next };
+        return LocalCause::new(format!("{state}: {text}. Its log says: {}", error.quote), next);
     }
     let Some(known) = error.known else {
         let source = etcd.log.as_ref().map(|log| log.source.to_string()).unwrap_or_default();
         let next = format!("etcdtop does not know this error: read the lines before it in {source}");
-        return LocalCause { text: format!("{state}. Its log says: {}", error.quote), next: next.into() };
+        return LocalCause::new(format!("{state}. Its log says: {}", error.quote), next);
     };
     let next = match (known.advice(&etcd.installation), &etcd.restore) {
         (Some(advice), _) => fit_to_host(advice, etcd, known, error.quote.raw()),
@@ -397,7 +402,7 @@ fn from_log(input: &Evidence<'_>, etcd: &LocalEtcd, state: &str, error: &LogErro
     } else {
         &known.row().text
     };
-    LocalCause { text: format!("{state}: {text}. Its log says: {}", error.quote), next }
+    LocalCause::new(format!("{state}: {text}. Its log says: {}", error.quote), next)
 }
 
 fn absence(input: &Evidence<'_>, etcd: &LocalEtcd) -> LocalCause {
@@ -411,10 +416,10 @@ fn absence(input: &Evidence<'_>, etcd: &LocalEtcd) -> LocalCause {
         };
         let failing = etcd.supervisor.iter().filter(|unit| !unit.errors.is_empty());
         let text = [text.into()].into_iter().chain(failing.map(SupervisorReport::describe)).join("; ");
-        return LocalCause { text, next: advise(&evidence, &choice) };
+        return LocalCause::new(text, advise(&evidence, &choice));
     }
     if let Some((text, next)) = describe_denied_file(etcd, None) {
-        return LocalCause { text: format!("cannot start: {text}"), next };
+        return LocalCause::new(format!("cannot start: {text}"), next);
     }
     let unit = etcd.supervisor.as_ref().filter(|unit| {
         unit.is_started() || !unit.errors.is_empty() || etcd.installation.is_active_static_pod()
@@ -446,7 +451,7 @@ fn absence(input: &Evidence<'_>, etcd: &LocalEtcd) -> LocalCause {
         ),
     };
     let next = if etcd.has_force_new_cluster { next.after(REMOVE_FORCE_FLAG) } else { next };
-    LocalCause { text: text.into(), next }
+    LocalCause::new(text, next)
 }
 
 /// A member also counts as stopped if its files have changed since its last error.
@@ -509,10 +514,10 @@ fn closed_peer_port(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause
     let change = etcd
         .installation
         .by_owner("put that address into --listen-peer-urls", "give the host that address again");
-    Some(LocalCause {
-        text: format!("cannot join: it does not listen at its peer URL {url}"),
-        next: NextStep::from("save a snapshot if it responds").then(format!("then {change}, and restart it")),
-    })
+    Some(LocalCause::new(
+        format!("cannot join: it does not listen at its peer URL {url}"),
+        NextStep::from("save a snapshot if it responds").then(format!("then {change}, and restart it")),
+    ))
 }
 
 /// etcd reads the file for each connection, so a new certificate needs no restart.
@@ -528,7 +533,7 @@ fn peer_certificate_problem(input: &Evidence<'_>, file: &CertificateFile) -> Opt
         return None;
     };
     let text = format!("cannot join: its peer certificate {} {problem}", file.path);
-    Some(LocalCause { text, next })
+    Some(LocalCause::new(text, next))
 }
 
 /// Returns the words after the name of the member, and the next step, if the settings show why it is not

@@ -7,6 +7,7 @@ use crate::diagnose::rules::quorum::pod;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, details};
 use crate::diagnose::rules::settings::urls::local_client_urls;
 use crate::model::cluster::verdict::{conflict_line, proxy_line};
+use crate::model::endpoint::parse_urls;
 use crate::model::text::shell_quoted;
 use crate::model::{
     ClusterEvidence, ClusterView, Conflict, Endpoint, MemberState, MemberView, Part, Severity, sentence,
@@ -50,7 +51,7 @@ fn shared_endpoints(input: &Evidence<'_>, found: &mut FindingCollector) {
             f.conflict = Some(conflict.clone());
         }
     }
-    let hidden: Vec<_> = view.members.iter().filter(|m| m.state == MemberState::OutOfReach).collect();
+    let hidden: Vec<_> = view.out_of_reach().collect();
     if hidden.is_empty() {
         return;
     }
@@ -83,8 +84,7 @@ fn is_advertised_by_several(view: &ClusterView, endpoint: &Endpoint) -> bool {
 }
 
 fn advertises(m: &MemberView, endpoint: &Endpoint) -> bool {
-    let mut urls = m.client_urls.iter().filter_map(|url| Endpoint::parse(url.raw()).ok());
-    urls.any(|url| !url.is_loopback() && endpoint.same_address(&url))
+    parse_urls(&m.client_urls).iter().any(|url| !url.is_loopback() && endpoint.same_address(url))
 }
 
 fn out_of_reach(input: &Evidence<'_>, found: &mut FindingCollector) {
@@ -96,12 +96,12 @@ fn out_of_reach(input: &Evidence<'_>, found: &mut FindingCollector) {
     withheld_password(input.view, found);
     let mut report = |has_peers, severity, [start, end]: [&str; 2], next: &str| {
         let next = remedy.clone().unwrap_or_else(|| next.into());
-        let hidden = input.view.members.iter().filter(|m| m.state == MemberState::OutOfReach);
-        let members = hidden.filter(|m| !m.is_password_withheld).filter(|m| {
-            m.has_peers == has_peers && (remedy.is_some() || !has_only_local_urls(input.view, m))
-        });
-        if members.clone().next().is_some() {
-            let names = Part::members(members.clone());
+        let hidden = input.view.out_of_reach().filter(|m| !m.is_password_withheld);
+        let members: Vec<_> = hidden
+            .filter(|m| m.has_peers == has_peers && (remedy.is_some() || !has_only_local_urls(input.view, m)))
+            .collect();
+        if !members.is_empty() {
+            let names = Part::members(members.iter().copied());
             let f = found.add(severity, None, sentence!("{}{}{}", start, names.clone(), end), next);
             if input.view.is_from_prometheus {
                 f.past_statement = sentence!("Prometheus had no metrics of {}", names);

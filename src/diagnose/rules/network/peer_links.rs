@@ -27,8 +27,7 @@ pub struct LinkedMember<'a> {
 
 impl<'a> LinkedMember<'a> {
     pub fn find(evidence: &'a ClusterEvidence) -> Option<Self> {
-        let etcd = evidence.local_etcd.as_deref()?;
-        let row = evidence.row_of(etcd)?;
+        let (etcd, row) = evidence.local_row()?;
         (!evidence.peer_links.is_empty()).then_some(Self { view: evidence, etcd, row })
     }
 

@@ -1,13 +1,13 @@
 //! The next step for each state of a member.
 
-use crate::advice::next_step::{Means, NextStep};
+use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::rules::data::split;
 use crate::diagnose::rules::network::peer_links::mtu_advice;
 use crate::diagnose::rules::rule::member_command;
 use crate::model::log::LogEvent;
 use crate::model::{
-    ClusterEvidence, ClusterView, Endpoint, MemberState, MemberView, Sentence, Severity, sentence,
+    ClusterEvidence, ClusterView, Endpoint, MemberState, MemberView, Part, Sentence, Severity, sentence,
 };
 
 /// With a quorum, a restart of the one member is safe.
@@ -149,7 +149,7 @@ pub fn advise_on_loopback(evidence: &ClusterEvidence, m: &MemberView) -> NextSte
 pub fn advise_on_waiting(view: &ClusterView) -> Sentence {
     let stopped =
         view.members.iter().filter(|m| m.state == MemberState::Refused && !view.is_unmatched_endpoint(m));
-    let first = match Sentence::from_members(stopped) {
+    let first = match Part::members(stopped) {
         stopped if stopped.is_empty() => "check that the members reach each other".into(),
         stopped => sentence!("repair {}", &stopped),
     };
@@ -188,7 +188,7 @@ fn critical(next: impl Into<NextStep>) -> (Severity, NextStep) {
 }
 
 pub fn check_certificates() -> NextStep {
-    NextStep::new("check certificates", Means::Etcdtop("config show".into()))
+    NextStep::etcdtop("check certificates", "config show")
 }
 
 /// Returns whether the server was reached, but TLS failed or its user is not trusted.

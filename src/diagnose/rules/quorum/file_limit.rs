@@ -10,7 +10,7 @@ use crate::model::host::clients::ClientOrder;
 use crate::model::host::{FileUse, RESERVED_FILES};
 use crate::model::log::Cause;
 use crate::model::units::thousands;
-use crate::model::{ClusterEvidence, MemberState, MemberView, Outage, Part, Sentence, Severity, sentence};
+use crate::model::{ClusterEvidence, MemberState, MemberView, Outage, Part, Severity, sentence};
 
 /// The members that were seen at their limit of open files, and those that may be hung for that reason.
 pub struct FileShortage<'a> {
@@ -53,7 +53,7 @@ impl<'a> FileShortage<'a> {
 
     pub fn report(&self, evidence: &ClusterEvidence, found: &mut FindingCollector) {
         let full = self.full.iter().map(|(m, _)| *m).collect_vec();
-        let unmeasured = Sentence::from_members(self.hung.iter().copied().filter(|m| !full.contains(m)));
+        let unmeasured = Part::members(self.hung.iter().copied().filter(|m| !full.contains(m)));
         let place = Part::members(full.iter().copied());
         let line = sentence!(
             "etcd is at its limit of open files on {}; new clients get no response from {}",

@@ -75,9 +75,6 @@ pub const RULES: &[Rule] = &[
     },
 ];
 
-const HUNG_AFTER_START: &str =
-    "a member that just started looks the same until it has loaded its data: then wait";
-
 fn unreachable(input: &Evidence<'_>, found: &mut FindingCollector) {
     let Some(outage @ Outage::Unreachable) = input.view.outage() else { return };
     if input.view.has_surveyed_quorum() {
@@ -123,8 +120,8 @@ fn unreachable(input: &Evidence<'_>, found: &mut FindingCollector) {
         found.add(Severity::Critical, None, line, next);
         return;
     }
-    if let Some(etcd) = input.view.local_etcd.as_deref()
-        && input.view.row_of(etcd).is_some_and(MemberView::may_wait_for_peers)
+    if let Some((etcd, row)) = input.view.local_row()
+        && row.may_wait_for_peers()
         && let Some(missing) = missing_voters::find(input.view)
     {
         let line = sentence!("{} waits for a quorum: {}", local_member(input.view, etcd), missing.states);
@@ -180,7 +177,7 @@ fn quorum_lost(input: &Evidence<'_>, found: &mut FindingCollector) {
     if split::is_left_behind(input.view) || split::has_second_cluster(input.view) {
         return;
     }
-    let responding = Sentence::from_members(input.view.responding().filter(|m| m.is_voter()));
+    let responding = Part::members(input.view.responding().filter(|m| m.is_voter()));
     let line = format!("quorum lost: {outage}");
     if responding.is_empty() {
         let next = "repair the voters: without a quorum no learner can be promoted";
@@ -214,10 +211,7 @@ fn check_cut_off_first(view: &ClusterView, line: String, next: NextStep) -> (Str
     let Some(cut_off) = view.describe_cut_off() else { return (line, next) };
     let check = NextStep::shell("check whether the cluster works", "etcdtop diagnose")
         .on("another member's host")
-        .then(sentence!(
-            "if it does, repair only the network of {}",
-            Sentence::from_members(view.responding())
-        ))
+        .then(sentence!("if it does, repair only the network of {}", Part::members(view.responding())))
         .then("continue only if it does not");
     (cut_off, check.then(next))
 }
@@ -275,7 +269,7 @@ fn unhealthy_members(input: &Evidence<'_>, found: &mut FindingCollector) {
                     f.key.subject =
                         Some(m.endpoint.as_ref().map_or_else(|| m.full_label(), ToString::to_string));
                 }
-                f.evidence = member_evidence(input.view, m);
+                f.evidence = member_evidence(input, m);
                 f.cause = input.view.pod_report_of(m).and_then(|pod| pod.log.as_ref()?.cause());
                 set_members(f, input.view, &[m]);
                 name_stall(input, f);
@@ -316,8 +310,7 @@ fn name_stall(input: &Evidence<'_>, finding: &mut Finding) {
     } else {
         sentence!("{}: {peak}{}", m.describe_state(), leadership(input.view, m))
     };
-    let doubt = Sentence::from(HUNG_AFTER_START);
-    finding.evidence.retain(|line| *line != doubt);
+
     finding.extend_evidence(m.detail.as_ref().map(ToString::to_string));
     finding.statement = line;
     finding.next = stall.next_step(input.view);
@@ -357,7 +350,8 @@ fn term_as_leader(m: &MemberView) -> Option<Term> {
     m.status.as_ref().filter(|last| last.leader == Some(last.member_id)).map(|last| last.raft_term)
 }
 
-fn member_evidence(evidence: &ClusterEvidence, m: &MemberView) -> Vec<Sentence> {
+fn member_evidence(input: &Evidence<'_>, m: &MemberView) -> Vec<Sentence> {
+    let evidence = input.view;
     let response = match m.status_age(evidence.at) {
         Some(time) => format!("last response {} ago", age(time)),
         None if evidence.is_from_prometheus => "no successful scrape is known".to_owned(),
@@ -374,8 +368,9 @@ fn member_evidence(evidence: &ClusterEvidence, m: &MemberView) -> Vec<Sentence> 
         lines.push(sentence!("healthy voters: {healthy} of {voters}, needed: {quorum}, leader: {}", &leader));
     }
     // The poller notices the restart of a member that has responded before.
-    if m.state == MemberState::Hung && m.status.is_none() {
-        lines.push(HUNG_AFTER_START.into());
+    if m.state == MemberState::Hung && m.status.is_none() && input.stall_of(m).is_none() {
+        lines
+            .push("a member that just started looks the same until it has loaded its data: then wait".into());
     }
     lines.extend(pod::evidence(evidence, m).into_iter().map(Sentence::from));
     lines

@@ -2,7 +2,7 @@
 
 use crate::advice::causes::more_memory_advice;
 use crate::advice::installation::Procedure;
-use crate::advice::next_step::{Means, NextStep};
+use crate::advice::next_step::NextStep;
 use crate::diagnose::repair::advise_on_uncompared_member;
 use crate::diagnose::rules::data::split;
 use crate::model::host::pods::{PodReport, PodState};
@@ -23,48 +23,29 @@ pub fn find_cause(evidence: &ClusterEvidence, m: &MemberView) -> Option<(String,
         PodState::Missing => (
             "its pod is not running: it does not exist".into(),
             match installation.stateful_set {
-                Some(_) => installation.steps(
-                    NextStep::shell(
-                        "check replicas and events",
-                        "{kubectl} describe statefulset {stateful_set}",
-                    ),
-                    &[],
-                ),
+                Some(_) => installation
+                    .shell_step("check replicas and events", "{kubectl} describe statefulset {stateful_set}"),
                 None if installation.row().can_inspect_host => evidence.cause_advice(m),
-                None => installation
-                    .steps(NextStep::shell("find out what has deleted it", "{kubectl} get events"), &[]),
+                None => installation.shell_step("find out what has deleted it", "{kubectl} get events"),
             },
         ),
         PodState::Terminating => (
             "its pod is not running: it is being deleted".into(),
-            installation.steps(
-                NextStep::from("wait")
-                    .then(NextStep::shell("if it stays, check its node", "{kubectl} get nodes")),
-                &[],
-            ),
+            installation.shell_step("if it stays, check its node", "{kubectl} get nodes").after("wait"),
         ),
         PodState::Unscheduled(reason) => (
             format!("its pod has no node ({reason})"),
-            installation.steps(
-                NextStep::shell("give it a node and a volume that fit", "{kubectl} describe pod {pod}"),
-                &[],
-            ),
+            installation.shell_step("give it a node and a volume that fit", "{kubectl} describe pod {pod}"),
         ),
         PodState::NoImage(reason) => (
             format!("its node cannot get the image ({reason})"),
-            installation.steps(
-                NextStep::shell("correct the image or its pull secret", "{kubectl} describe pod {pod}"),
-                &[],
-            ),
+            installation.shell_step("correct the image or its pull secret", "{kubectl} describe pod {pod}"),
         ),
         PodState::Waiting(reason) => {
             let event = report.events.first().map(|event| format!(". Last event: {event}"));
             (
                 format!("its pod is not running ({reason}){}", event.unwrap_or_default()),
-                installation.steps(
-                    NextStep::shell("find out what it waits for", "{kubectl} describe pod {pod}"),
-                    &[],
-                ),
+                installation.shell_step("find out what it waits for", "{kubectl} describe pod {pod}"),
             )
         }
         PodState::Exited | PodState::Restarted => exit_cause(evidence, m, report)?,
@@ -135,7 +116,7 @@ fn advise(evidence: &ClusterEvidence, m: &MemberView, known: Cause) -> NextStep 
     } else if evidence.has_member_in(MemberState::Unstarted) {
         "follow the steps that etcdtop has printed when it added the member".into()
     } else {
-        NextStep::new("if you still need it, add it again", Means::Offline("member add --help".into()))
+        NextStep::offline("if you still need it, add it again", "member add --help")
     }
 }
 

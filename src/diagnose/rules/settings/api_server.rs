@@ -9,9 +9,8 @@ use crate::model::Severity;
 use crate::model::host::settings::{ApiServerProblem, ApiServerReport, TlsProblem};
 
 pub fn cannot_connect(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let Some(etcd) = input.view.local_etcd.as_deref() else { return };
-    let row = input.view.row_of(etcd).filter(|m| m.state.is_healthy());
-    let Some((row, report)) = row.zip(etcd.settings.api_server.as_ref()) else { return };
+    let Some((etcd, row)) = input.view.local_row().filter(|(_, m)| m.state.is_healthy()) else { return };
+    let Some(report) = &etcd.settings.api_server else { return };
     let ApiServerReport { source, url, listeners, problem, has_other_url } = report;
     let served = listeners.iter().join(",");
     let (line, next) = match problem {

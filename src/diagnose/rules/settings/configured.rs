@@ -4,8 +4,9 @@ use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::MemberKey;
 use crate::diagnose::rules::rule::FindingCollector;
+use crate::model::endpoint::parse_urls;
 use crate::model::host::settings::{DEFAULT_PEER_URL, MemberSettings, SettingsReport, covers};
-use crate::model::{Bytes, ClusterEvidence, Endpoint, MemberView, Sentence, Severity, UntrustedText};
+use crate::model::{Bytes, ClusterEvidence, Endpoint, MemberView, Sentence, Severity};
 
 /// A member that runs on this host.
 pub struct ConfiguredMember<'a> {
@@ -27,10 +28,7 @@ pub fn configured_members<'a>(input: &Evidence<'a>) -> Vec<ConfiguredMember<'a>>
 }
 
 fn with_settings<'a>(evidence: &'a ClusterEvidence, row: &'a MemberView) -> Option<ConfiguredMember<'a>> {
-    let etcd = evidence
-        .local_etcd
-        .as_deref()
-        .filter(|etcd| evidence.row_of(etcd).is_some_and(|own| std::ptr::eq(own, row)));
+    let etcd = evidence.local_etcd_of(row);
     let report = etcd.filter(|etcd| etcd.has_process || row.state.is_responding()).map(|etcd| &etcd.settings);
     let of_process = evidence.known_host(row).and_then(|host| host.settings.as_deref());
     let settings = of_process.or(report.map(|r| &r.settings))?;
@@ -39,10 +37,6 @@ fn with_settings<'a>(evidence: &'a ClusterEvidence, row: &'a MemberView) -> Opti
 
 pub fn is_served(url: &Endpoint, listeners: &[Endpoint]) -> bool {
     listeners.iter().any(|listener| covers(listener, url) && listener.transport() == url.transport())
-}
-
-pub fn parse_urls(urls: &[UntrustedText]) -> Vec<Endpoint> {
-    urls.iter().filter_map(|url| Endpoint::parse(url.raw()).ok()).collect()
 }
 
 impl ConfiguredMember<'_> {

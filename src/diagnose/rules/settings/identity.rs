@@ -2,7 +2,7 @@
 
 use itertools::Itertools;
 
-use super::configured::{ConfiguredMember, configured_members, is_served, parse_urls};
+use super::configured::{ConfiguredMember, configured_members, is_served};
 use super::urls::{REPLACE_ADDRESS, find_lost_listener};
 use crate::advice::next_step::{FixedStep, Means, NextStep};
 use crate::diagnose::evidence::Evidence;
@@ -12,6 +12,7 @@ use crate::diagnose::repair::{
     repair_evidence,
 };
 use crate::diagnose::rules::rule::FindingCollector;
+use crate::model::endpoint::parse_urls;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::repair::Peer;
 use crate::model::host::settings::DEFAULT_PEER_URL;
@@ -78,7 +79,7 @@ pub fn started_alone(input: &Evidence<'_>, found: &mut FindingCollector) {
         _ if urls.is_empty() => {
             let add =
                 format!("member add {} --peer-urls={}", shell_quoted(first_name), shell_quoted(first_url));
-            NextStep::new(keep.with(", add each"), Means::Etcdtop(add)).after("save a snapshot on each host")
+            NextStep::etcdtop(keep.with(", add each"), add).after("save a snapshot on each host")
         }
         _ => NextStep::new(keep.with(", run this and diagnose again"), update_command(m.row, &urls))
             .after("save a snapshot on each host"),
@@ -149,10 +150,7 @@ fn update_command(m: &MemberView, urls: &[Endpoint]) -> Means {
 pub fn describe_new_address(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<(String, NextStep)> {
     let lost = find_lost_listener(&etcd.settings.settings);
     if let Some(lost) = lost.filter(|lost| etcd.has_process && !lost.may_float) {
-        return Some((
-            lost.text,
-            NextStep::from(etcd.installation.by_owner(REPLACE_ADDRESS, RESTART_AT_ADDRESS)),
-        ));
+        return Some((lost.text, etcd.installation.by_owner(REPLACE_ADDRESS, RESTART_AT_ADDRESS).into()));
     }
     let old = etcd.old_peer_url.as_ref().filter(|url| etcd.has_left(url))?;
     let next = match evidence.voters().find(|m| m.peer_urls.contains(old) && evidence.outage().is_none()) {
@@ -179,9 +177,9 @@ const RESTART_AT_ADDRESS: &[FixedStep] = &[
 
 fn address_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
     let view = input.view;
-    let Some(etcd) = view.local_etcd.as_deref() else { return };
-    let row = view.row_of(etcd).filter(|m| m.state.is_healthy() && view.outage().is_none());
-    let Some((m, launcher)) = row.zip(etcd.installation.kind.layout().launcher.as_ref()) else { return };
+    let row = view.local_row().filter(|(_, m)| m.state.is_healthy() && view.outage().is_none());
+    let Some((etcd, m)) = row else { return };
+    let Some(launcher) = &etcd.installation.kind.layout().launcher else { return };
     let lost = find_lost_listener(&etcd.settings.settings).filter(|lost| etcd.has_process && !lost.may_float);
     let (text, next) = match (etcd.address_change(m), lost) {
         (Some((old, new)), _) => describe_move(view, etcd, m, &old, &new),

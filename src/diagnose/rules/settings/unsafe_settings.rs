@@ -20,8 +20,7 @@ pub const RULES: &[Rule] = &[Rule {
 }];
 
 fn unsafe_settings(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let Some(etcd) = input.view.local_etcd.as_deref() else { return };
-    let Some(row) = input.view.row_of(etcd) else { return };
+    let Some((etcd, row)) = input.view.local_row() else { return };
     let is_alone = input.view.member_count() == 1;
     if etcd.has_force_new_cluster {
         let line = sentence!(

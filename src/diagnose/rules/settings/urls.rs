@@ -4,10 +4,11 @@ use std::net::IpAddr;
 
 use itertools::Itertools;
 
-use super::configured::{ConfiguredMember, configured_members, is_served, parse_urls};
+use super::configured::{ConfiguredMember, configured_members, is_served};
 use crate::advice::next_step::{FixedStep, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::rules::rule::FindingCollector;
+use crate::model::endpoint::parse_urls;
 use crate::model::host::settings::MemberSettings;
 use crate::model::text::printable;
 use crate::model::{ClusterEvidence, Endpoint, MemberView, Part, Severity, sentence};

@@ -27,7 +27,7 @@ const LOW_SPACE: Bytes = Bytes(4 * WAL_SEGMENT.0);
 fn disk_space(input: &Evidence<'_>, found: &mut FindingCollector) {
     for m in &input.view.members {
         let Some(disk) = input.view.data_disk(m) else { continue };
-        let local = input.view.local_etcd.as_deref().filter(|etcd| input.view.row_of(etcd) == Some(m));
+        let local = input.view.local_etcd_of(m);
         let of_restore = local.and_then(LocalEtcd::advise_on_restore_directory);
         let next = of_restore.unwrap_or_else(|| {
             NextStep::from("free space on that disk, or enlarge it")

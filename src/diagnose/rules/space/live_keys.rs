@@ -13,6 +13,10 @@ pub struct LiveKeys {
     pub next: NextStep,
 }
 
+pub fn recover() -> NextStep {
+    NextStep::with_action("compact, defragment and disarm", Action::Recover)
+}
+
 /// Returns `None` if a compaction may free enough of `in_use`.
 pub fn find(input: &Evidence<'_>, in_use: Bytes) -> Option<LiveKeys> {
     // After a later write, the keys may be gone.
@@ -38,8 +42,7 @@ fn from_estimate(input: &Evidence<'_>, estimate: &SizeEstimate, in_use: Bytes) -
         format!(", about {} is {}", percent(size.share_of(total)), shortened(&group.label(), 60))
     });
     // An estimate is no reason to delete keys before a recovery was tried.
-    let next = NextStep::with_action("compact, defragment and disarm", Action::Recover)
-        .then("if that frees little, delete keys or raise the quota");
+    let next = recover().then("if that frees little, delete keys or raise the quota");
     Some(LiveKeys {
         cause: format!("live keys seem to fill it{}", largest.unwrap_or_default()),
         next: input.view.quota_advice(next),
@@ -60,7 +63,7 @@ fn from_sizes(input: &Evidence<'_>, sizes: &KeySizes) -> Option<LiveKeys> {
     let first = input.view.quota_advice("delete keys that you do not need, or raise the quota");
     Some(LiveKeys {
         cause: format!("live keys fill the db{}", largest.unwrap_or_default()),
-        next: NextStep::with_action("compact, defragment and disarm", Action::Recover).after(first),
+        next: recover().after(first),
     })
 }
 

@@ -130,13 +130,13 @@ fn is_fragmented(m: &MemberView) -> bool {
 }
 
 /// Returns `None` if the alarm is not raised.
-fn name_raisers(input: &Evidence<'_>, kind: AlarmKind) -> Option<Part> {
+fn name_raisers(input: &Evidence<'_>, kind: AlarmKind) -> Option<Sentence> {
     let view = input.view;
     if view.alarm_member_ids(kind).any(|id| id == Alarm::WHOLE_CLUSTER) {
-        return Some(Part::Words(view.alarm_members(kind).to_string()));
+        return Some(view.alarm_members(kind));
     }
     let group = MemberGroup::new(view, view.alarm_member_ids(kind).map(|id| view.named(id)));
-    (!group.members.is_empty()).then_some(Part::Members(group))
+    (!group.members.is_empty()).then(|| Part::Members(group).into())
 }
 
 fn corrupt(input: &Evidence<'_>, found: &mut FindingCollector) {
@@ -177,7 +177,7 @@ fn no_space(input: &Evidence<'_>, found: &mut FindingCollector) {
     // If the db is below its quota again, only the alarm is left.
     let fill = quota_use(input).into_iter().next().filter(|fill| fill.share >= FULL_SHARE);
     let raising = input.view.alarm_raisers(AlarmKind::NoSpace);
-    let down = Sentence::from_members(raising.filter(|m| m.state.has_problem() && !m.state.is_responding()));
+    let down = Part::members(raising.filter(|m| m.state.has_problem() && !m.state.is_responding()));
     let cause = fill.as_ref().and_then(|fill| explain_no_space(input, fill));
     let free_pages = describe_free_pages(input);
     let next = match fill.map(|fill| advise_on_space(input, &fill)) {
@@ -195,11 +195,11 @@ fn no_space(input: &Evidence<'_>, found: &mut FindingCollector) {
         _ => NextStep::with_action("compact, defragment each member, then disarm the alarm", Action::Recover),
     };
     let (effect, next) = match (cause, free_pages) {
-        (Some((cause, next)), _) => (format!("puts fail; {cause}"), next),
-        (None, Some(cause)) => (format!("puts fail; {cause}"), next),
+        (Some((cause, next)), _) => (sentence!("puts fail; {cause}"), next),
+        (None, Some(cause)) => (sentence!("puts fail; {}", cause), next),
         (None, None) => ("puts fail on every member".into(), next),
     };
-    let line = sentence!("NOSPACE raised by {}: {effect}", raisers.clone());
+    let line = sentence!("NOSPACE raised by {}: {}", &raisers, effect);
     let f = found.add(Severity::Critical, None, line, next);
 
     f.cause = Some(Cause::QuotaFull);
@@ -216,13 +216,11 @@ fn explain_no_space(input: &Evidence<'_>, full: &QuotaUse<'_>) -> Option<(String
         return None;
     }
     if let Some(keys) = live_keys::find(input, in_use) {
-        let recover = NextStep::with_action("compact, defragment and disarm", Action::Recover)
-            .then("then delete keys or raise the quota");
+        let recover = live_keys::recover().then("then delete keys or raise the quota");
         return Some((keys.cause, if share < FULL_IN_USE { recover } else { keys.next }));
     }
     let LongRetention { cause, remedy } = retention::find(input)?;
-    let next = NextStep::with_action("compact, defragment and disarm", Action::Recover)
-        .then(format!("then {remedy}"));
+    let next = live_keys::recover().then(format!("then {remedy}"));
     Some((format!("{cause}, which is too much"), next))
 }
 
@@ -364,8 +362,6 @@ fn defragment(text: &str) -> NextStep {
     NextStep::with_action(text, Action::Defragment)
 }
 
-const DEFRAGMENT_LATER: &str = "defragment when all members are healthy again";
-
 /// Returns the severity for a db of `size` with `free` reclaimable bytes.
 fn fragmentation_severity(m: &MemberView, size: Bytes, free: Bytes) -> Option<Severity> {
     let severity = thresholds::fragmentation(size, size.saturating_sub(free), m.quota().bytes())?;
@@ -402,7 +398,7 @@ fn fragmentation(input: &Evidence<'_>, found: &mut FindingCollector) {
     let Some((in_use, m, free)) = over.first() else { return };
     let place = Part::place(view, over.iter().map(|(_, m, _)| *m));
     // Between two compactions, the bars show less free space than this peak.
-    let free_now = m.status.as_ref().and_then(|s| Some(m.db_size()?.saturating_sub(s.db_size_in_use?)));
+    let free_now = m.db_size().zip(m.in_use()).map(|(size, in_use)| size.saturating_sub(in_use));
     let is_peak = over.len() > 1 || free_now.is_some_and(|now| now.share_of(*free) < 0.98);
     let start = if is_peak { "up to " } else { "" };
     let line = sentence!("{}{} of the db size is reclaimable{}", start, Part::VALUE, place.clone())
@@ -417,7 +413,7 @@ fn fragmentation(input: &Evidence<'_>, found: &mut FindingCollector) {
         _ if !all_healthy && !view.out_of_reach_names().is_empty() => {
             "use --endpoints with a tunnel or another URL for each member, then defragment".into()
         }
-        _ if !all_healthy => DEFRAGMENT_LATER.into(),
+        _ if !all_healthy => "defragment when all members are healthy again".into(),
         _ if input.sources.compacts_first => {
             NextStep::with_action("compact first, then defragment", Action::Compact(1_000))
         }
@@ -463,9 +459,9 @@ fn quota_use<'a>(input: &Evidence<'a>) -> Vec<QuotaUse<'a>> {
 }
 
 /// Returns `None` unless a db is full, and free pages fill most of it.
-pub fn describe_free_pages(input: &Evidence<'_>) -> Option<String> {
+pub fn describe_free_pages(input: &Evidence<'_>) -> Option<Sentence> {
     let full = quota_use(input).into_iter().next().filter(|fill| fill.share >= FULL_SHARE)?;
     let in_use = full.member.in_use()?;
     (in_use.share_of(full.quota) < MOSTLY_IN_USE)
-        .then(|| format!("{} uses only {in_use} of its {} db", full.member.label(), full.size))
+        .then(|| sentence!("{} uses only {in_use} of its {} db", full.member, full.size.to_string()))
 }

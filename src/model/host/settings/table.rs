@@ -1,12 +1,10 @@
 //! All settings of etcd 3.4 to 3.7, and what each is compared with.
 //! A test compares the names with `etcd --help`.
 
-use itertools::Itertools;
-
 use self::Treatment::{Compared, Skipped};
 
 #[derive(Clone, Copy)]
-enum Treatment {
+pub enum Treatment {
     /// With this part of the state.
     Compared(&'static str),
     /// For this reason.
@@ -15,7 +13,7 @@ enum Treatment {
 
 /// The names lack the prefix `experimental-`.
 #[rustfmt::skip]
-const SETTINGS: &[(&str, Treatment)] = &[
+pub const SETTINGS: &[(&str, Treatment)] = &[
     ("name", Compared("the member list, and the names of the other members")),
     ("data-dir wal-dir", Compared("the mounted disks, the member in the WAL, and the data of earlier runs")),
     ("initial-advertise-peer-urls", Compared("the member list, the addresses of the host, and DNS")),
@@ -83,20 +81,4 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 pub(crate) fn compared_names() -> impl Iterator<Item = &'static str> {
     let compared = SETTINGS.iter().filter(|(_, treatment)| matches!(treatment, Compared(_)));
     compared.flat_map(|(names, _)| names.split_whitespace())
-}
-
-/// Returns the table of `docs/reference/etcd-settings.md`.
-pub fn markdown() -> String {
-    let mut table = String::from("| setting | is compared with |\n|---|---|\n");
-    for (names, treatment) in SETTINGS {
-        let mut flags = names.split_whitespace().map(|name| format!("`--{name}`"));
-        table += &match treatment {
-            Compared(state) => format!("| {} | {state} |\n", flags.join(", ")),
-            Skipped(reason) => {
-                let first = flags.by_ref().take(2).join(", ");
-                format!("| {first} and {} more | nothing: they {reason} |\n", flags.count())
-            }
-        };
-    }
-    table
 }
