@@ -294,6 +294,17 @@ impl NextStep {
         }
     }
 
+    #[cfg(test)]
+    pub(crate) fn commands(&self) -> Vec<String> {
+        self.steps.iter().filter_map(|step| step.command(&ConnectionFlags::default())).collect()
+    }
+
+    /// Returns the members in the hosts and the texts of the steps, each once.
+    #[cfg(test)]
+    pub(crate) fn member_names(&self) -> Vec<String> {
+        self.steps.iter().flat_map(|step| step.sentence().member_names()).unique().collect()
+    }
+
     pub fn steps(&self) -> &[Instruction] {
         &self.steps
     }

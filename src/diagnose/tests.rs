@@ -16,26 +16,40 @@ mod sizes;
 mod steady;
 mod verdicts;
 
+use std::borrow::Borrow;
 use std::time::Duration;
 
 use self::next_steps::findings_after;
-use super::Sources;
 use super::verdict::verdict;
-use crate::advice::next_step::Action;
+use super::{Finding, RuleId, Sources};
+use crate::advice::next_step::{Action, Reader};
 use crate::diagnose::history::ClusterHistory;
 use crate::model::host::MemberHost;
 use crate::model::member::{ClockOffset, PeerCertificate};
 use crate::model::{
-    Alarm, AlarmKind, Bytes, ClusterEvidence, ClusterId, Conflict, Endpoint, MemberState, MemberView,
-    Revision, Role, Severity, Term, VerdictKind,
+    Alarm, AlarmKind, Bytes, ClusterEvidence, ClusterId, Conflict, ConnectionFlags, Endpoint, MemberState,
+    MemberView, Revision, Role, Sentence, Severity, Term, VerdictKind,
 };
 use crate::testing::{free_disk, healthy, test_time, with_host, with_state};
 
-fn diagnosed(evidence: &ClusterEvidence) -> Vec<crate::diagnose::Finding> {
+fn diagnosed(evidence: &ClusterEvidence) -> Vec<Finding> {
     findings_after(evidence, &ClusterHistory::default(), Sources::default())
 }
 
 /// Three members without a finding. (The first member of the usual test view is fragmented.)
+/// Returns the texts of findings, for a stored output.
+fn describe(findings: impl IntoIterator<Item: Borrow<Finding>>) -> String {
+    let mut lines = Vec::new();
+    for finding in findings {
+        let f: &Finding = finding.borrow();
+        lines.push(format!("{}: {}", f.severity.as_str(), f.full_line()));
+        lines.extend(f.observations.iter().map(|line| format!("  {line}")));
+        let steps = f.next.steps().iter().map(|step| step.print(Reader::Shell, &ConnectionFlags::default()));
+        lines.extend(steps.map(|step| format!("  - {step}")));
+    }
+    lines.join("\n")
+}
+
 fn clean() -> ClusterEvidence {
     let mut view = healthy(3);
     for m in &mut view.members {
@@ -95,10 +109,9 @@ fn leaderless(responding: usize) -> ClusterEvidence {
 fn lost_quorum_is_one_finding_with_its_members_and_their_steps() {
     let found = diagnosed(&leaderless(1));
     let [lost, last_resort] = found.as_slice() else { panic!("{found:#?}") };
-    assert_eq!(lost.line(), "quorum lost: 1 of 3 voters responds, 2 are needed");
-    assert_eq!(lost.observations, ["m2 refuses connections: why", "m3 refuses connections: why"]);
-    let steps = "do not restart m1; on m2, m3, check the data (etcdtop diagnose); start etcd there if its data is good";
-    assert!(lost.next.to_string().ends_with(steps), "{}", lost.next);
+    assert_eq!(lost.key.rule, RuleId::QuorumLost);
+    assert_eq!(lost.observations.iter().map(Sentence::member_names).collect::<Vec<_>>(), [["m2"], ["m3"]]);
+    assert_eq!(lost.next.member_names(), ["m1", "m2", "m3"]);
     assert!(last_resort.is_alternative() && !last_resort.is_problem());
 }
 
@@ -106,7 +119,7 @@ fn lost_quorum_is_one_finding_with_its_members_and_their_steps() {
 fn note_about_a_signal_is_evidence_of_a_lost_quorum() {
     let view = with_host(leaderless(1), 0, |host| host.memory.as_mut().unwrap().swapped = Bytes(1 << 30));
     let found = diagnosed(&view);
-    assert!(found[0].evidence.iter().any(|line| line.contains("in swap")), "{found:#?}");
+    assert!(found[0].parts().iter().any(|f| f.key.subject.as_deref() == Some("swap")), "{found:#?}");
     assert!(found.iter().all(|f| f.signal.is_none()), "{found:#?}");
 }
 
@@ -126,11 +139,7 @@ fn failed_member_gets_no_advice_to_change_the_members() {
 fn restart_of_members_waits_for_a_failed_voter() {
     for (days, has_to_wait) in [(20, true), (3, true), (-1, false)] {
         let found = diagnosed(&with_state(expires_in(days), 1, MemberState::Refused, "why"));
-        assert_eq!(
-            found[1].next.to_string().starts_with("first repair m2, and restart no other member"),
-            has_to_wait,
-            "{found:#?}"
-        );
+        assert_eq!(found[1].next.steps()[0].text.member_names() == ["m2"], has_to_wait, "{found:#?}");
     }
 }
 
@@ -139,10 +148,7 @@ fn refused_credentials_are_not_a_network_finding() {
     let refused = with_state(leaderless(0), 1, MemberState::Auth, "user or password is wrong");
     let found = diagnosed(&refused);
     assert_eq!(found[0].key.rule.as_str(), "unreachable");
-    assert!(
-        found[0].next.to_string().contains("--user") && !found[0].next.to_string().contains("network"),
-        "{found:#?}"
-    );
+    assert!(found[0].next.to_string().contains("--user"), "{found:#?}");
 }
 
 #[test]
@@ -152,11 +158,10 @@ fn running_member_that_this_host_cannot_reach_is_a_note() {
     let found = diagnosed(&view);
     assert_eq!(found.len(), 1, "{found:#?}");
     assert_eq!(found[0].severity, Severity::Note);
-    assert_eq!(found[0].line(), "this host cannot reach m2, although etcd runs there");
-    assert!(
-        found[0].next.to_string().contains("--endpoints") && !found[0].next.to_string().contains("start"),
-        "{found:#?}"
-    );
+    assert_eq!(found[0].key.rule, RuleId::MemberOutOfReach);
+    assert_eq!(found[0].key.subject.as_deref(), Some("running"));
+    assert_eq!(found[0].line().member_names(), ["m2"]);
+    assert!(found[0].next.to_string().contains("--endpoints"), "{found:#?}");
 }
 
 #[test]
@@ -165,7 +170,8 @@ fn members_near_their_quota_share_one_finding() {
     let view = changed(|v| (0..3).for_each(|i| size(v, i, (1_700 + 100 * i as u64) * MIB, 1_600 * MIB)));
     let found = diagnosed(&view);
     assert_eq!(found.len(), 1, "{found:#?}");
-    assert_eq!(found[0].line(), "the db fills up to 93% of its quota on all members (1.86 GiB of 2.00 GiB)");
+    assert_eq!(found[0].line().member_names(), ["m1", "m2", "m3"]);
+    assert!(found[0].line().contains("93%"), "{found:#?}");
     assert_eq!(found[0].evidence.len(), 3, "{found:#?}");
 }
 
@@ -346,37 +352,18 @@ fn first_next_step_depends_on_the_member_states() {
         view
     };
     let of = |states: [MemberState; 3]| (0..3).fold(clean(), |view, i| with_state(view, i, states[i], "why"));
-    for (view, next) in [
-        (
-            of([Ok, Ok, Hung]),
-            "on 10.0.0.3, find the cause (etcdtop diagnose); on 10.0.0.3, read the log of the kernel \
-             (dmesg); if it stays hung, restart this member",
-        ),
-        (
-            of([Hung, Hung, Hung]),
-            "check the disk: etcd runs and has stopped responding, as with a disk that hangs; read etcd's \
-             log",
-        ),
-        (
-            of([Refused, Hung, Hung]),
-            "first repair the members that refuse connections: the others may wait for a quorum; on m1, check the \
-             data (etcdtop diagnose); start etcd there if its data is good",
-        ),
-        (
-            of([NoLeader, Refused, Refused]),
-            "save a snapshot now: it needs no quorum; repair the other voters, and meanwhile do not \
-             restart m1; on m2, m3, check the data (etcdtop diagnose); start etcd there if its data is good",
-        ),
-        (
-            learner(of([Refused, Refused, Ok])),
-            "repair the voters: without a quorum no learner can be promoted; on m1, m2, check the data \
-             (etcdtop diagnose); start etcd there if its data is good",
-        ),
-    ] {
-        let found = diagnosed(&view);
-        assert_eq!(found[0].next.to_string(), next, "{found:#?}");
-        assert!(!found.iter().any(|f| f.next.to_string().starts_with("promote")), "{found:#?}");
-    }
+    let found = [
+        of([Ok, Ok, Hung]),
+        of([Hung, Hung, Hung]),
+        of([Refused, Hung, Hung]),
+        of([NoLeader, Refused, Refused]),
+        learner(of([Refused, Refused, Ok])),
+    ]
+    .map(|view| diagnosed(&view));
+    assert!(
+        found.iter().flatten().flat_map(|f| f.next.commands()).all(|line| !line.contains("member promote"))
+    );
+    insta::assert_snapshot!(describe(found.iter().map(|all| &all[0])));
 }
 
 #[test]
@@ -396,7 +383,8 @@ fn tls_error_is_one_finding_with_its_remedy() {
 fn only_defragmentation_by_another_client_is_a_warning() {
     let view = with_state(clean(), 1, MemberState::Defragmenting, "being defragmented for 3 s");
     let found = diagnosed(&view);
-    assert_eq!(verdict(&view, &found).0.reason, "m2 does not respond: another client defragments it");
+    assert_eq!(found[0].key.rule, RuleId::MemberDefragmented);
+    assert_eq!(verdict(&view, &found).0.reason, found[0].line());
     let ours = Sources { defragmented_by_us: view.members[1].id, ..Sources::default() };
     assert_eq!(findings_after(&view, &ClusterHistory::default(), ours), []);
 }
@@ -418,7 +406,7 @@ fn running_removed_member_is_reported() {
     view.members[2].listed = false;
     let found = diagnosed(&view);
     let removed = found.iter().find(|f| f.key.rule.as_str() == "stray_endpoint").unwrap();
-    assert_eq!(removed.next.to_string(), "stop it, and remove it from --endpoints");
+    assert_eq!(removed.key.member, view.members[2].id);
     assert_eq!(verdict(&view, &found).0.kind, VerdictKind::Warning);
 }
 

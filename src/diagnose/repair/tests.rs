@@ -14,7 +14,7 @@ use strum::IntoEnumIterator;
 use self::world::{DataState, Disk, Link, ModelHost, NEWEST, OLD_CLUSTER, World, name, peer_url};
 use super::choice::RepairSource;
 use super::{ClusterRequest, Objection, Repair, advise, alternatives, check_new_cluster, choose_repair};
-use crate::advice::next_step::{NextStep, Reader};
+use crate::advice::next_step::{Instruction, NextStep, Reader};
 use crate::model::host::repair::{DataOrigin, PeerState, RepairEvidence, RunningEtcd};
 use crate::model::installation::{Installation, LocalContainer};
 use crate::model::{ClusterId, ConnectionFlags, MemberId, Revision, UntrustedText};
@@ -102,6 +102,17 @@ fn print_advice(evidence: &RepairEvidence) -> String {
 }
 
 /// Returns the objections to a cluster of this one host.
+/// Returns the steps of the advice, and then those of its alternatives.
+fn all_steps(evidence: &RepairEvidence) -> Vec<Instruction> {
+    let choice = choose_repair(evidence);
+    let others = alternatives(evidence, &choice).into_iter().map(|other| other.next);
+    others.fold(advise(evidence, &choice), NextStep::then).steps().to_vec()
+}
+
+fn is_stop(step: &Instruction) -> bool {
+    step.command(&ConnectionFlags::default()).is_some_and(|line| line == "systemctl stop etcd")
+}
+
 fn objections(evidence: &RepairEvidence, host: usize, is_recovery: bool, revision: i64) -> Vec<Objection> {
     let (name, members) = (name(host), [(name(host), vec![peer_url(host)])]);
     let revision = Revision(revision);
@@ -324,7 +335,7 @@ const STOPPED: HostState = (DataState::Good, false, Link::Open);
 fn missing_disk_comes_before_each_repair_and_request() {
     for world in worlds_up_to(3).filter(|world| !world.hosts[0].is_running) {
         let evidence = World { is_disk_missing: true, ..world }.observe(0);
-        assert!(print_advice(&evidence).contains("; mount /var/lib/etcd"));
+        assert_eq!(choose_repair(&evidence).repair, Repair::Mount("/var/lib/etcd".into()));
         assert!(is_blocked(&objections(&evidence, 0, false, NEWEST)));
     }
 }
@@ -347,30 +358,13 @@ fn stopped_container_is_checked_on_this_host() {
 fn advice_has_the_command_and_the_loss() {
     let damaged = (DataState::DamagedWal, false, Link::Open);
     let old = (DataState::Old, false, Link::Open);
-    for (world, expected) in [
-        (world(&[damaged, RUNNING, RUNNING]), "on m3, replace it: etcdtop member replace m1"),
-        (world(&[damaged]), "loses writes after revision 20: etcdtop recover quorum"),
-        (
-            World { snapshot: Some(18), remembered: Some(19), ..world(&[old, STOPPED, STOPPED]) },
-            "start etcd on m2, m3 if the data is good\n\
-             if the data of m2, m3 is gone for good, the quorum cannot return: [this host 12 readable] \
-             [/backup/last.db 18 valid] [m2, m3 ? stopped: not checked] [seen earlier 19 no known copy has \
-             it] look for a better copy, because the cluster had revision 19; on m2, m3, look for a quorum \
-             or newer data: etcdtop diagnose; if you have backups in another directory, compare them: \
-             etcdtop diagnose --snapshot-dir=DIR; continue only if you have found nothing better; on m2, \
-             m3, even if it seems down, stop etcd: systemctl stop etcd; on this host, stop etcd: systemctl \
-             stop etcd; restore the snapshot, which loses writes after revision 18: etcdtop snapshot \
-             restore /backup/last.db --initial-cluster=m1=https://m1:2380",
-        ),
-        (
-            world(&[STOPPED, (DataState::Recovered, true, Link::Open), STOPPED]),
-            "which loses the writes that only this host has: etcdtop member add m1 \
-             --peer-urls=https://m1:2380",
-        ),
-    ] {
-        let text = print_advice(&world.observe(0));
-        assert!(text.ends_with(expected), "{text}");
-    }
+    let worlds = [
+        world(&[damaged, RUNNING, RUNNING]),
+        world(&[damaged]),
+        World { snapshot: Some(18), remembered: Some(19), ..world(&[old, STOPPED, STOPPED]) },
+        world(&[STOPPED, (DataState::Recovered, true, Link::Open), STOPPED]),
+    ];
+    insta::assert_snapshot!(worlds.map(|world| print_advice(&world.observe(0))).join("\n\n"));
 }
 
 #[test]
@@ -378,19 +372,14 @@ fn member_with_data_stops_last() {
     let empty = (DataState::Missing, false, Link::Open);
     let unknown = (DataState::Missing, false, Link::CutOff);
     for (hosts, order) in [
-        ([RUNNING, empty, empty], &["on m2, m3, even if it seems down, stop", "on this host, stop"][..]),
-        ([RUNNING, unknown, empty], &["on m2, m3, even if it seems down, stop", "on this host, stop"]),
-        (
-            [empty, empty, RUNNING],
-            &["on m2, even if it seems down, stop", "on this host, stop", "on m3, stop"],
-        ),
-        (
-            [empty, RUNNING, unknown],
-            &["on m3, even if it seems down, stop", "on this host, stop", "on m2, stop"],
-        ),
+        ([RUNNING, empty, empty], &["m2, m3", ""][..]),
+        ([RUNNING, unknown, empty], &["m2, m3", ""]),
+        ([empty, empty, RUNNING], &["m2", "", "m3"]),
+        ([empty, RUNNING, unknown], &["m3", "", "m2"]),
     ] {
-        let text = print_advice(&world(&hosts).observe(0));
-        assert!(order.iter().map(|step| text.find(step).expect(&text)).is_sorted(), "{text}");
+        let stops = all_steps(&world(&hosts).observe(0)).into_iter().filter(is_stop);
+        // This host has no name.
+        assert_eq!(stops.map(|step| step.sentence().member_names().join(", ")).collect_vec(), order);
     }
 }
 
@@ -462,9 +451,9 @@ fn member_that_the_others_wait_for_is_started_or_restored() {
 fn entries_that_only_the_wal_has_are_named() {
     let mut evidence = World { snapshot: Some(31), ..world(&[STOPPED]) }.observe(0);
     evidence.own.unapplied_entries = 20;
-    assert!(objections(&evidence, 0, true, NEWEST)[0].next.to_string().contains("let it run for a minute"));
+    let warning = objections(&evidence, 0, true, NEWEST).remove(0);
     evidence.own.data = evidence.own.data.rejected();
-    assert!(print_advice(&evidence).contains("[its WAL ? 20 later entries] [/backup/last.db 31 "));
+    insta::assert_snapshot!(format!("{}: {}\n{}", warning.reason, warning.next, print_advice(&evidence)));
 }
 
 #[test]

@@ -1,10 +1,9 @@
 //! The next step of a finding follows from its cause.
 
-use super::findings_after;
+use super::{describe, findings_after};
 use crate::advice::next_step::Action;
 use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::{Finding, Sources};
-use crate::model::cluster::verdict::assess_cluster;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::member::{CertificateAuthority, PeerCertificate};
@@ -49,13 +48,17 @@ fn nospace_with_a_small_quota_recommends_raising_it() {
     let nearly_full = found(&view, "quota_nearly_full");
     raise_nospace(&mut view, 1);
     for f in [nearly_full, found(&view, "alarm_nospace")] {
-        assert!(f.next.to_string().contains("--quota-backend-bytes of m2 to 2.00 GiB"), "{f:?}");
+        assert_eq!(f.next.member_names(), ["m2"]);
+        assert!(
+            ["--quota-backend-bytes", "2.00 GiB"].iter().all(|value| f.next.to_string().contains(value)),
+            "{f:?}"
+        );
         assert_eq!(f.next.action(), None, "no compaction helps: {f:?}");
     }
     let critical = findings_after(&view, &ClusterHistory::default(), Sources::default());
     assert_eq!(critical.iter().filter(|f| f.severity == Severity::Critical).count(), 1, "{critical:#?}");
     let differ = found(&view, "quota_setting");
-    assert_eq!(differ.line(), "quotas differ: m2 has 16 MiB, m3 has 2.00 GiB");
+    assert_eq!(differ.line().member_names(), ["m2", "m3"]);
 }
 
 #[test]
@@ -76,7 +79,7 @@ fn nospace_names_the_member_with_free_pages() {
         raise_nospace(v, 1);
     });
     let f = found(&view, "alarm_nospace");
-    assert!(f.line().ends_with("m2 uses only 10 MiB of its 64 MiB db"), "{f:?}");
+    assert!(f.line().contains("10 MiB") && f.line().contains("64 MiB"), "{f:?}");
     assert_eq!(f.next.action(), Some(&Action::Recover));
 }
 
@@ -86,7 +89,7 @@ fn learner_changes_the_advice_on_voters() {
     for (index, rule) in [(2, "voter_count"), (1, "voter_count")] {
         view.members[index].learner = true;
         view.members[index].role = Role::Learner;
-        assert!(found(&view, rule).next.to_string().starts_with("finish adding m"));
+        assert_eq!(found(&view, rule).next.member_names(), [view.members[index].label()]);
     }
 }
 
@@ -98,10 +101,9 @@ fn nospace_of_a_member_that_is_down_is_not_over() {
         v.members[1].status = None;
     });
     let f = found(&view, "alarm_nospace");
-    assert_eq!(f.next.to_string(), "start and defragment m2 first, then disarm the alarm");
+    assert_eq!(f.next.member_names(), ["m2"]);
     assert_eq!(f.next.action(), None, "it would be raised again");
-    let verdict = assess_cluster(&view);
-    assert!(!verdict.reason.contains("below"), "{verdict:?}");
+    assert!(!view.is_below_quota_again());
 }
 
 #[test]
@@ -111,18 +113,18 @@ fn revisions_that_pile_up_ask_for_the_cause_first() {
         v.connection.installation = InstallationKind::Kubeadm;
     });
     let f = found(&view, "revisions_pile_up");
-    assert!(f.next.to_string().starts_with("find out why the API server stopped compacting"), "{f:?}");
+    insta::assert_snapshot!(describe([f]));
 }
 
 #[test]
 fn next_step_for_a_full_quota_depends_on_its_contents() {
     // Db size 2,048 MiB, then: in use, kept revisions, live keys.
-    for (size, in_use, kept, keys, next, action) in [
-        (1_900, 600, 50, 1_000, "defrag", Some(&Action::Defragment)),
-        (1_900, 1_850, 900_000, 1_000, "compact, then defrag", Some(&Action::Compact(1_000))),
-        (1_900, 1_850, 1_001, 5, "compact, then defrag", Some(&Action::Compact(100))),
-        (1_900, 1_850, 558, 5, "compact, then defrag", Some(&Action::Compact(100))),
-        (1_900, 1_850, 50, 1_000, "live keys fill it: raise the quota, or delete keys", None),
+    for (size, in_use, kept, keys, action) in [
+        (1_900, 600, 50, 1_000, Some(&Action::Defragment)),
+        (1_900, 1_850, 900_000, 1_000, Some(&Action::Compact(1_000))),
+        (1_900, 1_850, 1_001, 5, Some(&Action::Compact(100))),
+        (1_900, 1_850, 558, 5, Some(&Action::Compact(100))),
+        (1_900, 1_850, 50, 1_000, None),
     ] {
         let view = changed(|v| {
             for i in 0..3 {
@@ -134,7 +136,7 @@ fn next_step_for_a_full_quota_depends_on_its_contents() {
             }
         });
         let f = found(&view, "quota_nearly_full");
-        assert!(f.next.to_string().starts_with(next) && f.next.action() == action, "{f:?}");
+        assert_eq!(f.next.action(), action, "{f:?}");
     }
 }
 
@@ -147,12 +149,12 @@ fn negative_quota_means_no_limit() {
         }
     });
     let f = found(&view, "quota_setting");
-    assert!(f.severity == Severity::Note && f.line().contains("no quota"), "{f:?}");
+    assert_eq!((f.severity, f.key.subject.as_deref(), f.measurement), (Severity::Note, Some("large"), None));
     let one = changed(|v| {
         v.members[2].status.as_mut().unwrap().db_quota = None;
         v.members[2].metrics_mut().has_unlimited_quota = true;
     });
-    assert_eq!(found(&one, "quota_setting").line(), "quotas differ: m1 has 2.00 GiB, m3 has no limit");
+    assert_eq!(found(&one, "quota_setting").line().member_names(), ["m1", "m3"]);
 }
 
 #[test]
@@ -167,10 +169,11 @@ fn fragmented_learner_is_promoted_first() {
         })
     };
     let f = found(&learner(&[2]), "fragmented");
-    assert!(f.next.to_string().starts_with("promote it first") && f.next.action().is_none(), "{f:?}");
+    assert_eq!(f.next.action(), None);
+    insta::assert_snapshot!(describe([&f]));
     assert_eq!(f.severity, Severity::Note);
     let f = found(&learner(&[1, 2]), "fragmented");
-    assert!(f.line().contains("on m2") && !f.line().contains("m3"), "etcd defragments no learner: {f:?}");
+    assert_eq!(f.line().member_names(), ["m2"], "etcd defragments no learner");
 }
 
 #[test]
@@ -191,8 +194,8 @@ fn large_file_with_little_data_gives_a_warning_with_its_memory() {
     });
     let f = found(&view, "fragmented");
     assert_eq!((f.severity, f.next.action()), (Severity::Warning, Some(&Action::Defragment)), "{f:?}");
-    assert_eq!(f.line(), "97% of the db size is reclaimable on m1 (1.41 GiB)");
-    assert_eq!(f.evidence, ["m1: db 1.45 GiB, 45 MiB in use, quota 2.00 GiB", "m1 uses 1.65 GiB of memory"]);
+    assert!(f.line().contains("97%") && f.line().contains("1.41 GiB"), "{f:?}");
+    assert!(f.evidence[0].contains("45 MiB") && f.evidence[1].contains("1.65 GiB"), "{f:?}");
 }
 
 #[test]
@@ -201,10 +204,7 @@ fn reclaimable_space_of_an_earlier_poll_is_an_upper_limit() {
     history.push(&changed(|v| sizes(v, 0, 1_000, 200, 2_048)));
     let view = changed(|v| sizes(v, 0, 1_000, 400, 2_048));
     let all = findings_after(&view, &history, Sources::default());
-    assert!(
-        all.iter().any(|f| f.line() == "up to 80% of the db size is reclaimable on m1 (800 MiB)"),
-        "{all:?}"
-    );
+    insta::assert_snapshot!(describe(all));
 }
 
 #[test]
@@ -256,11 +256,11 @@ fn versions(versions: [&str; 3]) -> ClusterEvidence {
 #[test]
 fn mixed_versions_finding_names_upgrade_or_downgrade() {
     let mut view = versions(["3.6.17", "3.7.4", "3.7.4"]);
-    assert!(found(&view, "versions_differ").next.to_string().starts_with("upgrade m1 next"));
+    let upgrade = found(&view, "versions_differ");
     for m in &mut view.members {
         m.status.as_mut().unwrap().downgrade_target = Some("3.6.0".into());
     }
-    assert_eq!(found(&view, "versions_differ").next.to_string(), "finish or cancel the downgrade");
+    let downgrade = found(&view, "versions_differ");
     let downgrades = findings_after(&view, &ClusterHistory::default(), Sources::default());
     assert_eq!(
         downgrades.iter().filter(|f| f.key.subject.as_deref() == Some("downgrade")).count(),
@@ -269,14 +269,14 @@ fn mixed_versions_finding_names_upgrade_or_downgrade() {
     );
     // Early releases of 3.5 give 3.6 a wrong member list.
     let early = found(&versions(["3.5.16", "3.5.16", "3.6.17"]), "versions_differ");
-    assert!(early.next.to_string().starts_with("update the members of 3.5"), "{early:?}");
+    insta::assert_snapshot!(describe([upgrade, downgrade, early]));
 }
 
 #[test]
 fn only_a_release_that_corrupts_data_is_a_finding() {
     let f = found(&versions(["3.5.4"; 3]), "version_known_bad");
-    assert!(f.severity == Severity::Warning && f.next.to_string().starts_with("compare the data"), "{f:?}");
-    assert!(f.next.to_string().contains("newest 3.5 patch release, not to a later minor version"), "{f:?}");
+    assert_eq!((f.severity, f.next.action()), (Severity::Warning, Some(&Action::HashCheck)));
+    assert!(f.next.to_string().contains("3.5"), "{f:?}");
 
     for version in ["3.4.23", "3.5.6", "3.6.4", "3.7.0"] {
         let all = findings_after(&versions([version; 3]), &ClusterHistory::default(), Sources::default());
@@ -301,7 +301,8 @@ fn expiring_ca_is_one_finding_for_all_members() {
     let all = findings_after(&view, &ClusterHistory::default(), Sources::default());
     let [f] = all.as_slice() else { panic!("{all:#?}") };
     assert_eq!((f.key.rule.as_str(), f.severity), ("certificate_expires", Severity::Critical));
-    assert_eq!(f.line(), "the certificate authority CN=etcd-ca expires in 5 d");
+    assert_eq!(f.key.subject.as_deref(), Some("CN=etcd-ca"));
+    assert!(f.line().contains("5 d"), "{f:?}");
 }
 
 #[test]
@@ -310,11 +311,7 @@ fn unstarted_member_does_not_turn_stopped_members_into_a_network_problem() {
         v.members.iter_mut().for_each(|m| m.state = MemberState::Refused);
         v.members[2].state = MemberState::Unstarted;
     });
-    assert_eq!(
-        found(&view, "unreachable").next.to_string(),
-        "nothing listens there: if etcd runs, correct --endpoints; on m1, m2, check the data (etcdtop diagnose); \
-         start etcd there if its data is good"
-    );
+    insta::assert_snapshot!(describe([found(&view, "unreachable")]));
 }
 
 #[test]
@@ -329,13 +326,13 @@ fn unstarted_voter_is_removed_by_its_id() {
 
 #[test]
 fn advice_for_a_hung_member_names_its_host_and_not_a_tunnel() {
-    for (advertised, endpoint, start) in [
-        ("https://cp2.example:2380", "127.0.0.1:12379", "on cp2.example, "),
-        ("https://cp2.example:2380", "bastion:12379", "on cp2.example, "),
-        ("http://localhost:2380", "10.1.1.2:2379", "on 10.1.1.2, "),
-        ("http://0.0.0.0:2380", "10.1.1.2:2379", "on 10.1.1.2, "),
-        ("unix:///run/peer", "unix:///run/etcd", "read etcd's log"),
-        ("http://127.0.0.1:2380", "127.0.0.1:2379", "read etcd's log"),
+    for (advertised, endpoint, host) in [
+        ("https://cp2.example:2380", "127.0.0.1:12379", Some("cp2.example")),
+        ("https://cp2.example:2380", "bastion:12379", Some("cp2.example")),
+        ("http://localhost:2380", "10.1.1.2:2379", Some("10.1.1.2")),
+        ("http://0.0.0.0:2380", "10.1.1.2:2379", Some("10.1.1.2")),
+        ("unix:///run/peer", "unix:///run/etcd", None),
+        ("http://127.0.0.1:2380", "127.0.0.1:2379", None),
     ] {
         let view = changed(|v| {
             let m = &mut v.members[1];
@@ -344,8 +341,8 @@ fn advice_for_a_hung_member_names_its_host_and_not_a_tunnel() {
             m.peer_urls = vec![advertised.into()];
             m.client_urls = Vec::new();
         });
-        let next = found(&view, "member_not_serving").next.to_string();
-        assert!(next.starts_with(start), "{advertised}, {endpoint}: {next}");
+        let next = found(&view, "member_not_serving").next;
+        assert_eq!(next.steps()[0].host, host.map(Into::into), "{advertised}, {endpoint}");
     }
 }
 
@@ -354,10 +351,10 @@ fn endpoint_of_a_replaced_member_may_belong_to_the_new_one() {
     let mut view = cluster_without_findings(4);
     view.members[3].listed = false;
     view.members[3].state = MemberState::Refused;
-    assert_eq!(found(&view, "stray_endpoint").next.to_string(), "correct --endpoints");
+    let before = found(&view, "stray_endpoint");
     view.members[2].learner = true;
     view.members[2].state = MemberState::Unstarted;
-    assert!(found(&view, "stray_endpoint").next.to_string().starts_with("start the new member"));
+    insta::assert_snapshot!(describe([before, found(&view, "stray_endpoint")]));
 }
 
 #[test]

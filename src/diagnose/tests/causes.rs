@@ -3,7 +3,7 @@
 use jiff::SignedDuration;
 
 use super::incidents::with_local;
-use super::{changed, clean, diagnosed, findings_after, leaderless, log, quota, size};
+use super::{changed, clean, describe, diagnosed, findings_after, leaderless, log, quota, size};
 use crate::advice::next_step::Action;
 use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::incident::merge;
@@ -59,38 +59,37 @@ fn closed_peer_ports_explain_only_the_members_that_wait() {
         assert_eq!(rules(&diagnosed(&probed(states, ports, own))), expected, "{states:?} {ports:?}");
     }
     let found = diagnosed(&probed([NoLeader, NoLeader, Refused], only_first, Some(0)));
-    assert!(found[0].observations.iter().any(|line| line.starts_with("m3 refuses")), "{found:#?}");
-    assert!(found[0].next.to_string().contains("start etcd there"), "{found:#?}");
+    assert!(found[0].observations.iter().any(|line| line.member_names() == ["m3"]), "{found:#?}");
+    assert!(found[0].next.member_names().contains(&"m3".into()), "{found:#?}");
 }
 
 #[test]
 fn each_failure_of_a_probe_has_its_own_cause() {
-    for (state, line, next) in [
-        (PortState::UnknownName, "cannot resolve peer.test", "DNS"),
-        (PortState::Loopback, "to loopback", "/etc/hosts"),
-        (Unreachable, "no route to peer.test", "ip route"),
-        (PortState::Timeout, "(timeout)", "firewalls"),
-        (PortState::Refused, "(refused)", "--listen-peer-urls"),
-    ] {
+    let mut causes = Vec::new();
+    for state in
+        [PortState::UnknownName, PortState::Loopback, Unreachable, PortState::Timeout, PortState::Refused]
+    {
         let mut view = probed([HEALTHY, HEALTHY, NoLeader], [state, state, Open], Some(2));
         for probe in &mut view.peer_probes {
             probe.url = Endpoint::parse("https://peer.test:2380").unwrap();
         }
         let found = diagnosed(&view);
         assert_eq!(rules(&found), [RuleId::PeerPortClosed]);
-        assert!(found[0].line().contains(line) && found[0].next.to_string().contains(next), "{found:#?}");
+        causes.push(found[0].clone());
     }
+    insta::assert_snapshot!(describe(causes));
 }
 
 #[test]
 fn open_client_port_does_not_prove_that_etcd_runs() {
     let ports = [PortState::Refused, Open, Open];
-    for (state, is_proven) in [(NoLeader, true), (Hung, false)] {
+    let mut causes = Vec::new();
+    for state in [NoLeader, Hung] {
         let found = diagnosed(&probed([state, HEALTHY, HEALTHY], ports, Some(2)));
         assert_eq!(rules(&found), [RuleId::PeerPortClosed]);
-        assert_eq!(found[0].line().contains("etcd runs"), is_proven, "{found:#?}");
-        assert_eq!(found[0].next.to_string().starts_with("open the peer port"), is_proven, "{found:#?}");
+        causes.push(found[0].clone());
     }
+    insta::assert_snapshot!(describe(causes));
 }
 
 #[test]
@@ -135,11 +134,11 @@ fn guessed_peer_url_needs_a_certificate_that_fits() {
         probe.is_guessed = true;
         probe.certificate = Some(CertificateState::LacksAddress);
     }
-    assert_eq!(diagnosed(&view)[0].observations, ["cause unknown"]);
+    assert_eq!(rules(&diagnosed(&view)), [RuleId::Unreachable]);
     view.peer_probes[0].certificate = Some(CertificateState::Fits);
     let found = diagnosed(&view);
     assert_eq!(rules(&found), [RuleId::PeerCertificateWrong]);
-    assert_eq!(found[0].line(), "the peer certificate of m2 probably lacks its address; this affects m2, m3");
+    assert_eq!(found[0].line().member_names(), ["m2", "m3"]);
     assert!(found[0].observations.is_empty());
 }
 
@@ -168,7 +167,7 @@ fn retention_is_compared_with_the_quota() {
         (100, "periodic", "24", Some((RuleId::AlarmNospace, "retention=45m "))),
         (85, "periodic", "24h", Some((RuleId::QuotaNearlyFull, "retention=52m "))),
         (85, "revision", "1000000", Some((RuleId::QuotaNearlyFull, "retention=10000 "))),
-        (5, "revision", "1h", Some((RuleId::RevisionsPileUp, "counts revisions"))),
+        (5, "revision", "1h", Some((RuleId::RevisionsPileUp, "retention=10000 "))),
         (60, "revision", "250000", None),
         (60, "periodic", "24h", None),
     ] {
@@ -196,11 +195,13 @@ fn contents_of_a_full_db_are_inferred_from_the_metrics() {
 #[test]
 fn estimate_names_a_prefix_only_if_it_fits_the_db() {
     let (view, history) = (filled(100, 199_000), ClusterHistory::default());
-    for (mib, expected) in [(90, "about 90% is /a/"), (1, "on every member"), (900, "199,000 live keys")] {
+    for (mib, has_prefix, action) in
+        [(90, true, Action::Recover), (1, false, Action::Recover), (900, false, Action::ShowSizes)]
+    {
         let groups = vec![(KeyGroup::prefix("/a/"), Bytes(mib << 20))];
         let estimate = SizeEstimate { groups, others: Bytes(10 << 20) };
         let found =
             findings_after(&view, &history, Sources { size_estimate: Some(&estimate), ..Sources::default() });
-        assert!(found[0].line().contains(expected), "{found:#?}");
+        assert_eq!((found[0].line().contains("/a/"), found[0].next.action()), (has_prefix, Some(&action)));
     }
 }

@@ -21,14 +21,10 @@ pub(super) fn watch_job(interval: u64, gain_mib: u64, end: u64) -> (Diagnoser, D
     (diagnoser, diagnosis)
 }
 
-fn recent_stalls(diagnoser: &Diagnoser, evidence: &ClusterEvidence) -> Vec<String> {
+fn recent_stalls(diagnoser: &Diagnoser, evidence: &ClusterEvidence) -> String {
     let diagnosis = diagnoser.conclude(evidence, &Sources::default());
     let events = list_recent_events(evidence, &diagnoser.history, &diagnosis, &[]);
-    events
-        .iter()
-        .filter(|e| e.text.contains("defragment"))
-        .map(|e| format!("{} {}", e.member, e.text))
-        .collect()
+    events.iter().map(|e| format!("{} {}", e.member, e.text)).join("\n")
 }
 
 #[test]
@@ -42,14 +38,7 @@ fn nightly_run_is_listed_once_and_only_our_step_is_planned() {
         let step = Defragmentation::new(view.members[index].id.unwrap(), from, to, StallSource::Journal);
         diagnoser.history.defragmentations.journal.push(step);
     }
-    assert_eq!(
-        recent_stalls(&diagnoser, &view),
-        [
-            "m1 defragmented in 7.0 s: 401 MiB to 400 MiB",
-            "m2 defragmented in 7.0 s: 401 MiB to 400 MiB (planned)",
-            "m3 defragmented in 7.0 s: 401 MiB to 400 MiB",
-        ]
-    );
+    insta::assert_snapshot!(recent_stalls(&diagnoser, &view));
 }
 
 #[test]
@@ -88,7 +77,8 @@ fn two_voters_at_once_are_one_warning_also_if_one_is_ours() {
     let sources = Sources { defragmented_by_us: view.members[0].id, ..Sources::default() };
     let Diagnosis { verdict, findings, .. } = Diagnoser::once(&view, &sources);
     assert_eq!((verdict.kind, findings.len()), (VerdictKind::Warning, 1));
-    assert!(verdict.reason.starts_with("defragmentations run at the same time on m1"), "{verdict:?}");
+    assert_eq!(findings[0].key.rule, RuleId::MemberDefragmented);
+    assert_eq!(verdict.reason.member_names(), ["m1", "m2"]);
 }
 
 #[test]
@@ -103,7 +93,7 @@ fn stall_that_etcd_does_not_count_is_unfinished() {
         view.members[0].metrics_requested_at = Some(view.at);
         diagnoser.follow(&view, &Sources::default());
     }
-    assert_eq!(recent_stalls(&diagnoser, &view), ["m1 stalled for 5.0 s in an unfinished defragmentation"]);
+    insta::assert_snapshot!(recent_stalls(&diagnoser, &view));
 }
 
 #[test]
@@ -121,5 +111,5 @@ fn rare_job_with_an_unknown_gain_is_no_warning() {
 #[test]
 fn frequent_job_has_one_row_for_each_member() {
     let rows = recent_stalls(&watch_job(60, 150, 220).0, &view_with_job(220, 60, 150));
-    assert_eq!(rows, [1, 2, 3].map(|i| format!("m{i} stalled for 7.0 s in a defragmentation")));
+    insta::assert_snapshot!(rows);
 }

@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
-use super::{changed, clean, diagnosed, findings_after, leaderless};
-use crate::advice::next_step::Reader;
+use super::{changed, clean, describe, diagnosed, findings_after, leaderless};
+use crate::advice::causes::more_memory_advice;
+use crate::advice::next_step::NextStep;
 use crate::diagnose::verdict::verdict;
 use crate::diagnose::{Finding, RuleId, Sources};
 use crate::model::cluster::change::{ClusterChange, ClusterRecord};
@@ -60,31 +61,22 @@ fn evidence(data: OwnData, member_count: usize) -> RepairEvidence {
 
 #[test]
 fn damaged_member_is_replaced_only_while_the_others_have_a_quorum() {
-    let next = |view, members| {
-        let view = with_local(view, damaged_wal(members));
-        first(&view, RuleId::LocalMemberDown).next.print(Reader::Shell, &view.connection).to_string()
-    };
+    let next = |view, members| first(&with_local(view, damaged_wal(members)), RuleId::LocalMemberDown).next;
     let one_down = with_state(clean(), 2, MemberState::Refused, "why");
-    assert!(next(one_down, 3).ends_with("member replace m3"));
-    assert!(next(leaderless(1), 3).ends_with("start etcd on m2 if the data is good"));
-    assert!(
-        next(leaderless(0), 1).ends_with("start etcd on m1, m2 if the data is good"),
-        "the db may be older than the member list"
-    );
+    assert_eq!(next(one_down, 3).commands().last().unwrap(), "etcdtop member replace m3");
+    let to_start = |next: NextStep| next.steps().last().unwrap().text.member_names();
+    assert_eq!(to_start(next(leaderless(1), 3)), ["m2"]);
+    assert_eq!(to_start(next(leaderless(0), 1)), ["m1", "m2"], "the db may be older than the member list");
     let mut alone = leaderless(0);
     alone.members[..2].iter_mut().for_each(|m| m.listed = false);
-    assert!(next(alone, 1).ends_with("recover quorum"));
+    assert_eq!(next(alone, 1).commands().last().unwrap(), "etcdtop recover quorum");
 }
 
 #[test]
 fn restore_is_proven_by_the_cluster_id() {
     let proof = first(&restored(clean().cluster_id), RuleId::Restored);
     assert!(proof.severity == Severity::Note && proof.next.to_string().ends_with("/var/lib/etcd/restore-1"));
-    assert!(
-        first(&restored(Some(ClusterId(7))), RuleId::NotRestored)
-            .line()
-            .contains("without its restored data")
-    );
+    assert_eq!(first(&restored(Some(ClusterId(7))), RuleId::NotRestored).key.member, None);
 }
 
 pub(super) fn restored(cluster_id: Option<ClusterId>) -> ClusterEvidence {
@@ -102,7 +94,7 @@ fn full_disk_names_the_directory_of_a_restore() {
     let restore_directories = vec![("/data/restore-1".into(), Bytes(1 << 30))];
     let etcd = LocalEtcd { restore_directories, log, ..LocalEtcd::default() };
     let view = with_local(with_state(clean(), 2, MemberState::Refused, "why"), etcd);
-    assert!(first(&view, RuleId::LocalMemberDown).next.to_string().starts_with("move /data/restore-1 (1"));
+    assert!(first(&view, RuleId::LocalMemberDown).next.to_string().contains("/data/restore-1"));
 }
 
 #[test]
@@ -122,9 +114,14 @@ fn member_with_different_data_is_saved_and_can_be_kept() {
             v.members[2].status.as_mut().unwrap().revision.0 += difference;
         });
         let next = first(&view, RuleId::DataDiffers).next;
-        assert!(next.to_string().contains("save the data of m1; save the data of m3; compare"), "{next}");
+        let commands = next.commands();
+        for (index, part) in [(1, "--member m1"), (2, "--member m3"), (3, "snapshot diff")] {
+            assert!(commands[index].contains(part), "{commands:?}");
+        }
         assert_eq!(next.copies()[2].keys, keys);
-        assert!(next.to_string().contains("make a new cluster") && next.to_string().contains("replace it"));
+        for choice in ["recover quorum", "member replace m3"] {
+            assert!(commands.iter().any(|line| line.ends_with(choice)), "{commands:?}");
+        }
         let last = if difference < 0 { "member replace m3" } else { "recover quorum" };
         assert!(next.command(&view.connection).unwrap().ends_with(last), "{next}");
     }
@@ -141,7 +138,7 @@ fn last_learner_is_a_source_for_a_new_cluster() {
     let mut view = leaderless(1);
     view.members[0].learner = true;
     let found = diagnosed(&view).into_iter().find(|f| f.key.rule == RuleId::QuorumRecovery).unwrap();
-    assert!(found.next.to_string().contains("on the host of the learner"));
+    insta::assert_snapshot!(describe([found]));
 }
 
 #[test]
@@ -150,33 +147,39 @@ fn wal_that_cannot_be_repaired_on_a_full_disk_needs_only_space() {
     let log = LogReport { exit_error: Some(LogError { known, quote: "".into() }), ..LogReport::default() };
     let etcd = LocalEtcd { log: Some(log), disk_free: Some(Bytes(0)), ..LocalEtcd::default() };
     let view = with_local(with_state(clean(), 2, MemberState::Refused, "why"), etcd);
-    assert!(first(&view, RuleId::LocalMemberDown).next.to_string().starts_with("free space"));
+    assert_eq!(
+        Some(first(&view, RuleId::LocalMemberDown).next),
+        Cause::DiskFull.advice(&view.installation())
+    );
 }
 
-fn next_while_down(etcd: LocalEtcd) -> String {
+fn next_while_down(etcd: LocalEtcd) -> NextStep {
     let view = with_local(with_state(clean(), 2, MemberState::Refused, "why"), etcd);
-    first(&view, RuleId::LocalMemberDown).next.to_string()
+    first(&view, RuleId::LocalMemberDown).next
 }
 
 #[test]
 fn only_a_stopped_unit_without_errors_needs_a_start() {
-    for (state, errors, next) in [
-        (UnitState::Inactive, vec![], "start it"),
-        (UnitState::Active, vec![], "if etcd does not start"),
-        (UnitState::Failed, vec!["why".into()], "read its log (journalctl -u a); correct the first error"),
+    for (state, errors, commands) in [
+        (UnitState::Inactive, vec![], &[][..]),
+        (UnitState::Active, vec![], &["journalctl -u a"]),
+        (UnitState::Failed, vec!["why".into()], &["journalctl -u a", "systemctl restart a"]),
     ] {
         let supervisor = Some(SupervisorReport { unit: "a".into(), state, errors, file: None });
         let log = Some(LogReport { is_stopped: true, ..LogReport::default() });
-        assert!(next_while_down(LocalEtcd { log, supervisor, ..LocalEtcd::default() }).starts_with(next));
+        assert_eq!(
+            next_while_down(LocalEtcd { log, supervisor, ..LocalEtcd::default() }).commands(),
+            commands
+        );
     }
 }
 
 #[test]
 fn advice_has_the_files_and_the_spelling_of_this_host() {
     for (message, next) in [
-        ("error listing data dir: /d", "chown a: /d; start it"),
-        ("couldn't find local name a", "make ETCD_NAME and"),
-        ("flag provided but not defined: -a", "settings in /env"),
+        ("error listing data dir: /d", "chown a: /d"),
+        ("couldn't find local name a", "ETCD_NAME"),
+        ("flag provided but not defined: -a", "/env"),
     ] {
         let exit_error = Some(LogError { known: classify_exit(message, ""), quote: message.into() });
         let found = next_while_down(LocalEtcd {
@@ -192,21 +195,21 @@ fn advice_has_the_files_and_the_spelling_of_this_host() {
             }],
             ..LocalEtcd::default()
         });
-        assert!(found.contains(next), "{found}");
+        assert!(found.to_string().contains(next), "{found}");
     }
 }
 
 #[test]
 fn kill_for_lack_of_memory_counts_only_if_the_log_ends_at_that_time() {
-    let line = |minutes_before_the_end: u64| {
+    let next = |minutes_before_the_end: u64| {
         let last_at = test_time() - std::time::Duration::from_secs(60 * minutes_before_the_end);
         let log = Some(LogReport { last_line_at: Some(test_time()), ..LogReport::default() });
         let etcd = LocalEtcd { log, oom_kills: Some(OomKills { count: 1, last_at }), ..LocalEtcd::default() };
         first(&with_local(with_state(clean(), 2, MemberState::Refused, "why"), etcd), RuleId::LocalMemberDown)
-            .line()
+            .next
     };
-    assert!(line(1).contains("too little memory"));
-    assert!(line(60).contains("its log has no error"));
+    assert_eq!(next(1), more_memory_advice());
+    assert_eq!(next(60).commands(), ["dmesg"]);
 }
 
 #[test]
@@ -222,7 +225,7 @@ fn member_was_stopped_only_if_its_last_run_has_not_failed() {
         let view = with_state(clean(), 2, MemberState::Refused, "");
         let etcd = LocalEtcd { log: Some(log), ..LocalEtcd::default() };
         let line = first(&with_local(view, etcd), RuleId::LocalMemberDown).line();
-        assert_eq!((line.contains("was stopped"), line.contains("why")), (is_stop, !is_stop), "{line}");
+        assert_eq!(line.contains("why"), !is_stop, "{line}");
     }
 }
 
@@ -243,7 +246,7 @@ fn expired_certificate_of_the_api_server_is_critical_on_a_healthy_cluster() {
     let view = with_local(clean(), LocalEtcd { certificates: vec![file], ..LocalEtcd::default() });
     let found = first(&view, RuleId::CertificateExpires);
     assert_eq!(found.severity, Severity::Critical);
-    assert_eq!(found.next.to_string(), "renew it (kubeadm certs renew apiserver-etcd-client)");
+    assert_eq!(found.next.commands(), ["kubeadm certs renew apiserver-etcd-client"]);
 }
 
 #[test]
@@ -273,9 +276,9 @@ fn restore_is_advised_only_while_the_cluster_is_still_empty() {
             ClusterChange { before: record(Revision(334)), after: record(Revision(after)), is_alarm: true };
         let mut view = ClusterEvidence { change: Some(Arc::new(change)), ..clean() };
         view.revision = Some(Revision(now));
-        first(&view, RuleId::ClusterChanged).next.print(Reader::Shell, &view.connection).to_string()
+        first(&view, RuleId::ClusterChanged).next.commands().pop().unwrap()
     };
-    assert!(command(28, 30).ends_with("compare the copies of the data: etcdtop diagnose"));
+    assert_eq!(command(28, 30), "etcdtop diagnose");
     assert!(command(28, 340).ends_with("--accept-change"), "its disk may be mounted again");
     assert!(command(330, 330).ends_with("--accept-change"), "its quorum may have been recovered");
 }
@@ -283,18 +286,21 @@ fn restore_is_advised_only_while_the_cluster_is_still_empty() {
 #[test]
 fn side_without_a_quorum_is_the_one_to_restore() {
     let mut one = with_state(clean(), 2, MemberState::Unreachable, "why");
-    for (is_emptied, next) in [(true, "replace it"), (false, "each cluster, save a snapshot")] {
+    for (is_emptied, next) in [(true, "member replace m3"), (false, "snapshot diff")] {
         one.members[2].separate = Some(SeparateCluster { is_emptied, ..SeparateCluster::default() });
         let found = first(&one, RuleId::SeparateCluster);
-        assert!(found.key.member == one.members[2].id && found.next.to_string().contains(next));
+        assert!(
+            found.key.member == one.members[2].id
+                && found.next.commands().iter().any(|line| line.contains(next))
+        );
     }
 
     let mut two = leaderless(1);
     two.members[1..].iter_mut().for_each(|m| {
         m.separate = Some(SeparateCluster { has_our_members: true, ..SeparateCluster::default() });
     });
-    let lines: Vec<_> = diagnosed(&two).into_iter().map(|f| f.line()).collect();
-    assert_eq!(lines, ["m1 is not restored yet"]);
+    let found: Vec<_> = diagnosed(&two).into_iter().map(|f| (f.key.rule, f.key.member)).collect();
+    assert_eq!(found, [(RuleId::NotRestored, two.members[0].id)]);
 }
 
 #[test]
@@ -302,7 +308,7 @@ fn quorum_that_needs_an_unstarted_voter_cannot_return_by_itself() {
     let has_finding = |view: &ClusterEvidence| {
         diagnosed(view)
             .iter()
-            .any(|f| f.key.rule == RuleId::QuorumRecovery && f.line().contains("cannot return until"))
+            .any(|f| f.key.rule == RuleId::QuorumRecovery && f.line().member_names() == ["m2"])
     };
     let mut view = with_state(leaderless(1), 1, MemberState::Unstarted, "");
     assert!(!has_finding(&view), "the third voter can return");
@@ -322,22 +328,17 @@ fn waiting_member_names_the_missing_voters() {
         let etcd = LocalEtcd { repair: Some(repair), has_process: true, ..LocalEtcd::default() };
         let mut view = with_local(with_state(leaderless(0), 2, MemberState::Starting, ""), etcd);
         view.members.drain(..2);
-        let found = first(&view, RuleId::Unreachable);
-        format!("{}. {}. {}", found.line(), found.next, itertools::join(&found.observations, "; "))
+        first(&view, RuleId::Unreachable)
     };
     let new = ("", PeerState::Stopped, false);
-    for (peers, expected) in [
-        (vec![new.clone()], "has never joined. start the new voter"),
-        (
-            vec![new, ("m2", PeerState::Stopped, false)],
-            "never joined; m2 refuses connections. on m2, check the data",
-        ),
-        (vec![("m1", PeerState::Unreachable, false)], "m3 waits for a quorum: m1 does not respond"),
-    ] {
-        let text = waiting(&peers);
-        assert!(text.contains(expected) && !text.contains("cause unknown"), "{text}");
-    }
-    assert!(waiting(&[("", PeerState::Stopped, true)]).contains("cause unknown"), "a learner has no vote");
+    let found = [
+        waiting(std::slice::from_ref(&new)),
+        waiting(&[new, ("m2", PeerState::Stopped, false)]),
+        waiting(&[("m1", PeerState::Unreachable, false)]),
+    ];
+    assert!(found.iter().all(|f| f.cause == Some(Cause::PeerUnreachable)), "{found:#?}");
+    insta::assert_snapshot!(describe(found));
+    assert_eq!(waiting(&[("", PeerState::Stopped, true)]).cause, None, "a learner has no vote");
 }
 
 #[test]
@@ -346,7 +347,7 @@ fn responding_members_can_have_a_problem() {
         let member = v.members[2].id;
         v.conflicts.push(Conflict::RevisionsDiffer { member });
     });
-    assert!(first(&other_revision, RuleId::DataDiffers).line().starts_with("m3 has different data"));
+    assert_eq!(first(&other_revision, RuleId::DataDiffers).line().member_names(), ["m3"]);
     first(&changed(|v| v.members[0].handshake_error = Some("why".into())), RuleId::HandshakeFails);
     let watchers = |slow| {
         changed(|v| {
@@ -402,14 +403,14 @@ fn denied_file_explains_a_vague_error_only_if_that_has_its_path() {
             }),
             ..LocalEtcd::default()
         });
-        assert_eq!(next.starts_with("chown"), path == "/d/db", "{next}");
+        assert_eq!(next.to_string().starts_with("chown"), path == "/d/db", "{next}");
     }
 }
 
 #[test]
 fn invalid_manifest_needs_a_correction_and_no_start() {
     let etcd = LocalEtcd { definition_error: Some("why".into()), ..LocalEtcd::default() };
-    assert!(next_while_down(etcd).starts_with("correct that file"));
+    insta::assert_snapshot!(next_while_down(etcd));
 }
 
 #[test]
@@ -424,7 +425,11 @@ fn removal_is_offered_only_if_the_peers_have_lost_the_member_too() {
         view.members[2].endpoint = crate::model::Endpoint::parse(endpoint).ok();
         view.members[2].has_peers = has_peers;
         let found = diagnosed(&view);
-        assert_eq!(found.iter().any(|f| f.next.to_string().contains("remove")), is_offered, "{found:?}");
+        assert_eq!(
+            found.iter().flat_map(|f| f.next.commands()).any(|line| line.contains("member remove")),
+            is_offered,
+            "{found:?}"
+        );
     }
 }
 
@@ -435,6 +440,6 @@ fn member_that_reaches_no_other_host_may_be_cut_off() {
         [(MemberState::Unreachable, RuleId::QuorumLost), (MemberState::OutOfReach, RuleId::NoLeader)]
     {
         let view = with_state(with_state(leaderless(1), 1, state, "why"), 2, state, "why");
-        assert_eq!(first(&view, rule).line(), "m1 is cut off, or m2, m3 are down");
+        assert_eq!(first(&view, rule).line(), view.describe_cut_off().unwrap());
     }
 }

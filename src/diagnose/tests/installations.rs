@@ -84,12 +84,16 @@ fn each_known_error_has_the_words_of_its_kind() {
 fn lost_quorum_names_the_best_copy_and_the_manual_or_the_plan() {
     for kind in InstallationKind::iter() {
         let view = with_kind(leaderless(1), kind);
-        let text = print(diagnosed(&view).last().unwrap());
+        let found = diagnosed(&view).pop().unwrap();
+        let text = print(&found);
         match view.installation().manual(Procedure::RecoverQuorum) {
             Some(manual) => {
-                let best =
-                    if kind.row().can_inspect_host { "find the best copy" } else { "m1 has the newest data" };
-                assert!(text.contains(best), "{kind}: {text}");
+                let has_best = if kind.row().can_inspect_host {
+                    text.contains("etcdtop diagnose")
+                } else {
+                    found.next.member_names() == ["m1"]
+                };
+                assert!(has_best, "{kind}: {text}");
                 assert!(text.ends_with(&manual.to_string()), "{kind}: {text}");
             }
             None if kind == InstallationKind::StatefulSet => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::findings_after;
+use super::{describe, findings_after};
 use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::{Finding, RuleId, Sources};
 use crate::model::Severity::{Critical, Note, Warning};
@@ -60,10 +60,7 @@ fn severity(group: WarningGroup, events: &[(u64, LogEvent)]) -> Option<Severity>
 #[test]
 fn lasting_lines_warn_and_a_hiccup_or_old_lines_do_not() {
     let disk = |times| group(Cause::SlowDisk, times, 1_500);
-    assert_eq!(
-        judge(log(&[disk(GOES_ON)], &[]))[0].line(),
-        "m3's disk is slow (logged 100x in 40 s, up to 1.5 s)"
-    );
+    insta::assert_snapshot!(describe(judge(log(&[disk(GOES_ON)], &[]))));
     let cases = [GOES_ON, &[700, 450, 200], &[5], &[440, 420, 400], &[1_040, 1_020, 1_000]];
     assert_eq!(
         cases.map(|times| severity(disk(times), &[])),
@@ -79,17 +76,17 @@ fn lasting_lines_warn_and_a_hiccup_or_old_lines_do_not() {
 fn new_stalls_in_a_log_explain_members_without_metrics() {
     use MemberState::{Hung, NoLeader, OutOfReach, Refused, Tls};
     const OK: MemberState = MemberState::Ok;
-    const DISK: &str = "look for other writers";
+    const DISK: Option<Cause> = Some(Cause::SlowDisk);
     let cases: [(_, &[u64], _); 9] = [
         ([OK, OK, Hung], GOES_ON, DISK),
         ([OK, OK, Hung], &[5], DISK),
         ([OK, OK, NoLeader], GOES_ON, DISK),
         ([OutOfReach, OutOfReach, Hung], GOES_ON, DISK),
         ([OutOfReach, OutOfReach, NoLeader], GOES_ON, DISK),
-        ([OK, Hung, OK], GOES_ON, "restart this member"),
-        ([OK, OK, Hung], &[700, 450, 200], "restart this member"),
-        ([OK, Refused, OK], GOES_ON, "start etcd"),
-        ([OK, OK, Tls], GOES_ON, "check certificates"),
+        ([OK, Hung, OK], GOES_ON, None),
+        ([OK, OK, Hung], &[700, 450, 200], None),
+        ([OK, Refused, OK], GOES_ON, None),
+        ([OK, OK, Tls], GOES_ON, None),
     ];
     for (states, times, expected) in cases {
         let sick = states.into_iter().enumerate().filter(|(_, state)| *state != OK);
@@ -100,7 +97,7 @@ fn new_stalls_in_a_log_explain_members_without_metrics() {
         view.of_mut(2).log = Some(Arc::new(Ok(log(&[group(Cause::SlowDisk, times, 3_000)], &[]))));
         let mut found = findings_after(&view, &ClusterHistory::default(), Sources::default());
         found.retain(|f| f.severity == Critical);
-        assert!(matches!(&found[..], [f] if f.next.to_string().contains(expected)), "{states:?}: {found:#?}");
+        assert!(matches!(&found[..], [f] if f.cause == expected), "{states:?}: {found:#?}");
     }
 }
 
@@ -165,7 +162,7 @@ fn restart_loop_is_one_finding_during_and_between_the_stops() {
     let between = judge(counted(&[190, 130, 70, 10]));
     let down = |starts| judge_in(with_state(healthy(3), 2, MemberState::Refused, "why"), counted(starts));
     let during = down(&[170, 110, 50]);
-    assert_eq!(between[0].line(), "m3 is stopped by a signal again and again (3 times, last after 40 s)");
+    insta::assert_snapshot!(describe(&between));
     assert_eq!((during.len(), &during[0].key, &during[0].line()), (1, &between[0].key, &between[0].line()));
     assert_eq!((between[0].severity, during[0].severity), (Warning, Critical));
     assert_eq!(down(&[270, 210, 150])[0].key.rule, RuleId::MemberNotServing);
@@ -223,12 +220,12 @@ fn stop_for_a_restore_is_no_loop_even_if_the_kubelet_counts_it() {
 #[test]
 fn loop_of_kills_or_crashes_has_its_cause() {
     let mut killed = runs(&[3_700, 2_500, 1_300, 100], None);
-    assert!(judge(killed.clone())[0].line().contains("is killed again"));
+    assert_eq!(judge(killed.clone())[0].next.commands(), ["dmesg"]);
     killed.oom_kills = Some(OomKills { count: 3, last_at: ago(105) });
-    assert!(judge(killed)[0].line().contains("too little memory"));
+    assert!(judge(killed)[0].line().contains(&Cause::OutOfMemory.row().text));
     let mut crashed = runs(&[190, 130, 70, 10], Some(Failed));
     crashed.report.last_failure = Some(LogError { known: Some(Cause::DiskFull), quote: "".into() });
-    assert!(judge(crashed)[0].line().contains("its disk is full"));
+    assert!(judge(crashed)[0].line().contains(&Cause::DiskFull.row().text));
 }
 
 #[test]
@@ -244,19 +241,19 @@ fn one_rejected_client_gets_its_advice_and_the_flags_that_work() {
     let mut view = healthy(3);
     view.connection.etcdctl =
         [ConnectionFlag { name: "cacert", value: "/ca".into(), is_variable: false }].into();
-    for (error, advice, has_command) in [
-        ("tls: first record does not look like a TLS handshake", "an https URL, the CA", true),
-        ("remote error: tls: bad certificate", "give the caller the CA", true),
-        ("tls: client didn't provide a certificate", "a certificate and its key", true),
-        ("x509: certificate signed by unknown authority", "a certificate of the CA", true),
-        ("x509: certificate has expired", "compare the clocks", true),
-        ("tls: client offered only unsupported versions: [301]", "TLS versions", false),
+    for (error, expected, has_command) in [
+        ("tls: first record does not look like a TLS handshake", Cause::ClientScheme, true),
+        ("remote error: tls: bad certificate", Cause::ClientDistrusts, true),
+        ("tls: client didn't provide a certificate", Cause::ClientWithoutCertificate, true),
+        ("x509: certificate signed by unknown authority", Cause::ClientOfOtherCa, true),
+        ("x509: certificate has expired", Cause::ClientCertificate, true),
+        ("tls: client offered only unsupported versions: [301]", Cause::ClientProtocol, false),
     ] {
         let cause = crate::testing::classify("rejected connection on client endpoint", error).unwrap();
         let mut lines = group(cause, &[5], 0);
         lines.periods[0].count = 1;
         let f = judge_in(view.clone(), log(&[lines], &[])).remove(0);
-        assert!(f.severity == Note && f.next.to_string().contains(advice), "{f:?}");
+        assert_eq!((f.severity, f.cause), (Note, Some(expected)));
         let command = has_command.then_some("etcdctl --cacert=/ca endpoint status");
         assert_eq!(f.next.command(&view.connection).as_deref(), command);
     }

@@ -3,7 +3,7 @@
 use strum::IntoEnumIterator;
 
 use crate::advice::installation::word_check::assert_fit;
-use crate::advice::next_step::{Action, NextStep, Reader};
+use crate::advice::next_step::Reader;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::rules::all_rules;
@@ -38,30 +38,8 @@ pub(super) fn findings_after(
 
 pub(super) fn assert_clear_steps(findings: &[Finding]) {
     for finding in findings.iter().flat_map(Finding::parts) {
-        assert_key_matches_text(&finding.next);
         finding.next.assert_short_steps();
     }
-}
-
-/// The dashboard prints `press KEY: ` before the text, so the text must start with what the key does.
-fn assert_key_matches_text(next: &NextStep) {
-    let starts: &[&str] = match next.action() {
-        None => return,
-        Some(Action::Compact(_) | Action::Recover) => &["compact"],
-        Some(Action::Defragment) => &["defragment"],
-        Some(Action::Disarm) => &["disarm"],
-        Some(Action::HashCheck) => &["compare the data", "find the member with different data"],
-        Some(Action::MoveLeader(_)) => &["move the leader"],
-        Some(Action::Resume) => &["resume"],
-        Some(Action::SaveSnapshot) => &["save a snapshot"],
-        Some(Action::ShowLog) => &["see etcd's log"],
-        Some(Action::ShowSignals) => &["compare all signals"],
-        Some(Action::ShowSizes) => &["see which keys"],
-        Some(Action::ShowWriters) => &["see who writes"],
-        Some(Action::VerifySnapshot(_)) => &["verify"],
-    };
-    let text = next.print(Reader::Dashboard { key: Some("KEY") }, &ConnectionFlags::default()).to_string();
-    assert!(starts.iter().any(|start| text.contains(&format!("press KEY: {start}"))), "{text}");
 }
 
 fn repeat_for_each_kind(input: &Evidence<'_>, findings: &[Finding]) {

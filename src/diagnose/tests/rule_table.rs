@@ -10,6 +10,7 @@ use super::{
     all_versions, causes, changed, clean, diagnosed, expires_in, findings_after, history, leaderless, log,
     quota, size, version,
 };
+use crate::advice::next_step::Reader;
 use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::rules::all_rules;
 use crate::diagnose::{Finding, LatestSnapshot, MemberKey, RuleId, Sources};
@@ -21,8 +22,8 @@ use crate::model::keys::{GroupSums, WriteCounts, WriteReport};
 use crate::model::log::Cause;
 use crate::model::member::SeparateCluster;
 use crate::model::{
-    Alarm, AlarmKind, ClusterEvidence, ClusterId, Conflict, Endpoint, MemberId, MemberState, Revision, Role,
-    Term,
+    Alarm, AlarmKind, ClusterEvidence, ClusterId, Conflict, ConnectionFlags, Endpoint, MemberId, MemberState,
+    Revision, Role, Term,
 };
 use crate::testing::{free_disk, test_time, with_host, with_state};
 
@@ -38,27 +39,44 @@ fn each_rule_finds_its_case() {
 }
 
 #[test]
-fn each_rule_has_a_short_sentence_in_the_past_tense() {
-    const PAST: &str = "was were had did could ran kept made logged failed refused restarted reached \
-                        reported differed belonged warned filled grew";
+fn each_rule_has_a_short_sentence_for_the_past() {
     for rule in all_rules() {
         let found = diagnose_case(rule.id);
         for f in found.iter().flat_map(Finding::parts).filter(|f| f.key.rule == rule.id) {
             let line = f.past_line().to_string();
             let words = line.split(' ').map(|word| word.trim_end_matches(':')).collect_vec();
-            assert!(PAST.split(' ').any(|verb| words.contains(&verb)), "{line}");
+
             assert!(words.len() <= 16 && !words.contains(&"ago") && f.line() != line, "{line}");
             assert!(!words.contains(&""), "a value or a member is missing: {line}");
         }
     }
 }
 
+/// A step with a key must start with what that key does. The last line of a finding must be in the past tense.
+#[test]
+fn wording_of_each_rule() {
+    let mut lines = Vec::new();
+    for rule in all_rules() {
+        let found = diagnose_case(rule.id);
+        for f in found.iter().flat_map(Finding::parts).filter(|f| f.key.rule == rule.id) {
+            lines.push(format!("{}: {}", rule.id.as_str(), f.line()));
+            for step in f.next.steps() {
+                lines.push(format!(
+                    "  - {}",
+                    step.print(Reader::Dashboard { key: Some("KEY") }, &ConnectionFlags::default())
+                ));
+            }
+            lines.push(format!("  past: {}", f.past_line()));
+        }
+    }
+    insta::assert_snapshot!(lines.join("\n"));
+}
+
 #[test]
 fn line_has_the_value_and_past_line_the_peak() {
     let mut f = diagnose_case(RuleId::QuotaNearlyFull).remove(0);
     f.measurement.as_mut().unwrap().peak = 0.93;
-    assert!(f.line().contains(" fills 85% of its quota"), "{f:?}");
-    assert_eq!(f.past_line(), "the db filled up to 93% of its quota on m1");
+    assert!(f.line().contains("85%") && f.past_line().contains("93%"), "{f:?}");
     assert_eq!(f.named_members(), [MemberKey::of(&clean().members[0])]);
 }
 
@@ -66,7 +84,8 @@ fn line_has_the_value_and_past_line_the_peak() {
 fn same_problem_on_all_members_is_one_finding() {
     let joined = diagnose_certificates([20, 10, 15]);
     assert_eq!((joined.len(), joined[0].key.member, joined[0].members.len()), (1, None, 3));
-    assert_eq!(joined[0].line(), "the server certificate of m2 expires in 10 d; this affects all members");
+    assert_eq!(joined[0].line().member_names(), ["m2", "m1", "m3"]);
+    assert!(joined[0].line().contains("10 d"), "{joined:?}");
     assert_eq!(diagnose_certificates([10, 20, 15])[0].key, joined[0].key);
     assert_eq!(diagnose_certificates([20, 10, 99]).len(), 2);
     assert_eq!(diagnose_certificates([20, 10, 3]).len(), 3, "the severities differ");

@@ -164,8 +164,10 @@ fn local_client_urls_of_several_hosts_share_one_finding() {
             m.client_urls = vec![url.into()];
             m.has_peers = Some(true);
         }
-        let lines: Vec<_> = diagnosed(&view).into_iter().map(|f| f.line()).collect();
-        assert_eq!(lines, [format!("etcd on all members advertises {url}, which other hosts cannot use")]);
+        let found = diagnosed(&view);
+        let [f] = found.as_slice() else { panic!("{found:#?}") };
+        assert_eq!((f.key.rule, f.named_members().len()), (RuleId::UrlUnusable, 3));
+        assert!(f.line().contains(url), "{f:?}");
         view.connection.installation = K0s;
         assert!(diagnosed(&view).iter().all(|f| f.key.rule != RuleId::UrlUnusable));
     }

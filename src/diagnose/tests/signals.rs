@@ -42,8 +42,16 @@ fn m2(evidence: &mut ClusterEvidence) -> &mut MetricsSample {
     evidence.members[1].metrics_mut()
 }
 
+/// Returns the signal, the members and the value of a finding, such as `commit m2 600 ms`.
+/// The value is the peak unless the problem lasts.
+fn values(f: &Finding) -> String {
+    let subject = f.key.subject.as_deref().unwrap_or(f.key.rule.as_str());
+    let value = f.measurement.map(|m| m.unit.format(if f.life.is_lasting() { m.value } else { m.peak }));
+    [subject.to_owned()].into_iter().chain(f.line().member_names()).chain(value).join(" ")
+}
+
 fn problems(cluster: &Cluster) -> Vec<String> {
-    found(cluster).into_iter().filter(Finding::is_problem).map(|f| f.line().to_string()).collect()
+    found(cluster).iter().filter(|f| f.is_problem()).map(values).collect()
 }
 
 fn reading((view, history): &Cluster, name: &str) -> Reading {
@@ -135,7 +143,8 @@ fn stall_that_is_over_is_a_recent_event_with_its_time() {
         observed(DAY, 300, |s, view| m2(view).wal_fsync = Some(fsyncs(s * 100, u64::from(s >= 100) * 3)));
     assert_eq!(found(&cluster), []);
     let event = recent_events(&cluster).into_iter().exactly_one().unwrap();
-    assert_eq!((event.at, &*event.text), (at(100), "the disk stalled 3 times for over 1 s on m2"));
+    assert_eq!(event.at, at(100));
+    insta::assert_snapshot!(event.text);
     assert_eq!(reading(&cluster, "slowest_fsync").format(Aggregate::Worst).unwrap(), ">8.2 s");
 }
 
@@ -233,10 +242,7 @@ fn lost_connections_name_the_member_that_all_links_have_in_common() {
             }
         })
     };
-    assert_eq!(
-        problems(&lost(12)),
-        ["connections to m1, m2 have broken 12 times on m3 since its start 10 min ago"]
-    );
+    assert_eq!(problems(&lost(12)), ["lost_connections m1 m2 m3 12"]);
     assert_eq!(found(&lost(0)), [], "m3 was only restarted");
 }
 
@@ -260,9 +266,9 @@ fn rolling_restart_is_named_and_is_no_finding() {
         }
     });
     assert_eq!(found(&cluster), []);
-    let mut events = recent_events(&cluster);
-    events.retain(|e| !e.text.starts_with("the leader changed"));
-    assert!(events.len() == 3 && events.iter().all(|e| e.text.contains("planned")), "{events:?}");
+    insta::assert_snapshot!(
+        recent_events(&cluster).iter().map(|e| format!("{} {}", e.member, e.text)).join("\n")
+    );
 }
 
 /// The members of a new cluster restart in turn, one every 20 s. Each restart comes with `elections`.
@@ -364,8 +370,8 @@ fn busy_cpu_shows_the_busiest_calls() {
         m2(view).methods = vec![method("Auth/Authenticate", s * 21, 0), method("KV/Put", s * 20, 0)];
     };
     let found = found(&observed(DAY, 5, |s, view| busy(view, s)));
-    assert_eq!((found.len(), &*found[0].line().to_string()), (1, "etcd uses 90% of its cores on m2"));
-    assert_eq!(found[0].observations, ["busiest calls: Auth/Authenticate 21/s, KV/Put 20/s"]);
+    assert_eq!(found.iter().map(values).collect_vec(), ["cpu_use m2 90%"]);
+    assert!(found[0].observations[0].ends_with("Auth/Authenticate 21/s, KV/Put 20/s"), "{found:?}");
     let mut in_k3s = observed(DAY, 5, |s, view| busy(view, s));
     in_k3s.0.connection.installation = InstallationKind::K3s;
     assert_eq!(problems(&in_k3s), [""; 0]);
@@ -375,19 +381,19 @@ fn busy_cpu_shows_the_busiest_calls() {
 fn note_is_evidence_for_a_problem_and_not_its_cause() {
     type SetCause = fn(&mut ClusterEvidence, u64);
     let causes: [(&str, SetCause); 5] = [
-        ("CPU limit", |view, _| {
+        ("cpu_limit", |view, _| {
             change_host(view, 1, |host| {
                 host.cpu_wait = Ok(CpuWait { throttled: Some(0.9), ..CpuWait::default() });
             });
         }),
-        ("in swap", |view, _| {
+        ("swap", |view, _| {
             change_host(view, 1, |host| host.memory.as_mut().unwrap().swapped = Bytes(1 << 30));
         }),
-        ("clients read", |view, s| m2(view).client_sent = Some(s << 26)),
-        ("clients write", |view, s| m2(view).client_received = Some(s << 26)),
-        ("fsync takes", |view, s| m2(view).wal_fsync = Some(always(ms(18), s))),
+        ("client_reads", |view, s| m2(view).client_sent = Some(s << 26)),
+        ("client_writes", |view, s| m2(view).client_received = Some(s << 26)),
+        ("fsync", |view, s| m2(view).wal_fsync = Some(always(ms(18), s))),
     ];
-    for (text, set_cause) in causes {
+    for (name, set_cause) in causes {
         let with_slow_requests = |rate| {
             observed(DAY, 60, |s, view| {
                 set_cause(view, s);
@@ -395,11 +401,11 @@ fn note_is_evidence_for_a_problem_and_not_its_cause() {
                 m2(view).proposals_applied = Some(s * 10);
             })
         };
-        assert_eq!(problems(&with_slow_requests(0)), [""; 0], "{text}");
+        assert_eq!(problems(&with_slow_requests(0)), [""; 0], "{name}");
         let cluster = with_slow_requests(2);
-        assert_eq!(problems(&cluster), ["20% of the requests take over 100 ms to apply on m2"]);
+        assert_eq!(problems(&cluster), ["slow_applies m2 20%"]);
         let observations = &found(&cluster)[0].observations;
-        assert!(observations[0] == "cause unknown" && observations[1].contains(text), "{observations:?}");
+        assert_eq!(observations[1], reading(&cluster, name).describe_with_member(&cluster.0));
     }
 }
 
@@ -427,18 +433,12 @@ fn hung_member_gets_its_stall_as_the_cause_but_no_old_one() {
         found(&cluster).remove(0)
     };
     let suspended = hung(|view, _| change_host(view, 1, |host| host.state = ProcessState::Suspended));
-    assert!(
-        suspended.line() == "m2 is hung: the process is suspended"
-            && suspended.next.to_string().contains("kill -CONT "),
-        "{suspended:?}"
-    );
+    assert!(suspended.next.commands()[0].starts_with("kill -CONT "), "{suspended:?}");
     let stalled = hung(|view, s| m2(view).wal_fsync = Some(fsyncs(s, u64::from(s > 195))));
-    assert_eq!(
-        (&*stalled.line().to_string(), stalled.observations.len()),
-        ("m2 is hung: fsync takes over 8.2 s", 0)
-    );
+    assert_eq!((stalled.cause, stalled.observations.len()), (Some(Cause::SlowDisk), 0));
+    assert!(stalled.line().contains("8.2 s"), "{stalled:?}");
     let earlier = hung(|view, s| m2(view).wal_fsync = Some(fsyncs(s, u64::from(s > 155))));
-    assert_eq!(earlier.observations, ["cause unknown"]);
+    assert_eq!((earlier.cause, earlier.observations.len()), (None, 1));
 }
 
 #[test]
@@ -449,21 +449,12 @@ fn value_far_above_its_peers_or_its_past_is_a_note() {
                 m.metrics_mut().watchers = Some(count(s, i));
             }
         });
-        found(&cluster).into_iter().map(|f| f.line()).join("")
+        found(&cluster).iter().map(values).join("")
     };
-    assert_eq!(
-        watchers(|_, i| if i == 1 { 9_000 } else { 200 }),
-        "etcd has 9,000 watchers on m2 (others at most 200)"
-    );
-    assert_eq!(
-        watchers(|s, _| 200 + s * 10),
-        "etcd has up to 6,200 watchers on all members (up from 200 in 10 min)"
-    );
+    assert_eq!(watchers(|_, i| if i == 1 { 9_000 } else { 200 }), "watchers m2 9,000");
+    assert_eq!(watchers(|s, _| 200 + s * 10), "watchers m1 m2 m3 6,200");
     assert_eq!(watchers(|_, i| if i == 1 { 900 } else { 2 }), "");
-    assert_eq!(
-        watchers(|s, _| 20_000 + s.saturating_sub(560) * 475),
-        "etcd has up to 39,000 watchers on all members (up from 20,000 in 40 s)"
-    );
+    assert_eq!(watchers(|s, _| 20_000 + s.saturating_sub(560) * 475), "watchers m1 m2 m3 39,000");
     assert_eq!(watchers(|s, _| 20_000 + s * 10), "");
     assert_eq!(watchers(|s, _| 200 + s % 400 * 50), "");
 }
@@ -490,7 +481,7 @@ fn trouble_between_two_commands_is_not_reported_as_going_on() {
             m2(view).methods = vec![method("KV/Put", s.unsigned_abs() * 10, s.unsigned_abs() * 4)];
         })
     };
-    assert_eq!(problems(&failing(60)), ["40% of the KV/Put calls fail on m2 (measured over the last 1 min)"]);
+    insta::assert_snapshot!(super::describe(found(&failing(60))));
     assert_eq!(problems(&failing(600)), [""; 0]);
 }
 
@@ -514,11 +505,7 @@ fn one_broken_link_is_not_blamed_on_the_leader() {
         view.members[0].metrics_mut().lost_connections = vec![(follower, 13)];
         view.members[2].metrics_mut().lost_connections = vec![(leader, 12)];
     });
-    assert!(
-        problems(&cluster)[0].starts_with("connections to m1 have broken 13 times on m3"),
-        "{:?}",
-        found(&cluster)
-    );
+    assert_eq!(problems(&cluster), ["lost_connections m1 m3 13"]);
 }
 
 #[test]
@@ -535,9 +522,9 @@ fn lost_connection_in_log_and_counter_is_one_event() {
         let events = recent_events(&(view.clone(), history.clone()));
         events.into_iter().map(|e| e.text).sorted().collect_vec()
     };
-    let counted = "connections to m1 broke once";
-    assert_eq!(texts_with_lines_at(8), [counted]);
-    assert_eq!(texts_with_lines_at(-600), [counted, "lost its connection to m1"], "an earlier loss");
+    let (same_loss, earlier_loss) = (texts_with_lines_at(8), texts_with_lines_at(-600));
+    assert_eq!((same_loss.len(), earlier_loss.len()), (1, 2));
+    assert!(earlier_loss.contains(&same_loss[0]));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use jiff::SignedDuration;
 
-use super::{changed, clean, expires_in};
+use super::{changed, clean, describe, expires_in};
 use crate::diagnose::{Diagnoser, RuleId, Sources};
 use crate::model::VerdictKind::{Critical, Degraded, Healthy, Warning};
 use crate::model::member::SeparateCluster;
@@ -40,13 +40,15 @@ fn hung_majority_with_a_leader_is_critical_and_gets_no_restart() {
         view.members[index].status = None;
         view.members[index].metrics = None;
     }
-    for (open, reason) in [(20, "a leader is reported"), (900, "limit of open files on m1")] {
+    let mut texts = Vec::new();
+    for open in [20, 900] {
         view.members[0].metrics_mut().open_fds = Some(open);
         view.members[0].metrics_mut().max_fds = Some(1_024);
         let found = Diagnoser::once(&view, &Sources::default());
-        assert!(found.verdict.kind == Critical && found.verdict.reason.contains(reason), "{found:?}");
-        assert!(!format!("{:?}", found.findings).contains("restart this member"));
+        assert_eq!(found.verdict.kind, Critical);
+        texts.push(format!("{}\n{}", found.verdict.reason, describe(&found.findings)));
     }
+    insta::assert_snapshot!(texts.join("\n\n"));
 }
 
 #[test]
@@ -89,10 +91,7 @@ fn balancer_is_a_warning_only_if_the_members_advertise_it() {
     assert_eq!(verdict_of(&on_loopback), Healthy);
     on_loopback.members[2].has_shared_endpoint = true;
     let found = Diagnoser::once(&on_loopback, &Sources::default());
-    assert!(
-        found.verdict.kind == Healthy && found.findings[0].line().contains("it is a load balancer"),
-        "{found:?}"
-    );
+    assert_eq!((found.verdict.kind, found.findings[0].key.rule), (Healthy, RuleId::SharedEndpoint));
 }
 
 #[test]

@@ -92,23 +92,23 @@ fn wrong_list_on_one_member_stops_a_running_upgrade() {
         summary(&checks),
         "warning versions_differ, critical member_missing, critical peer_url_changes"
     );
-    assert!(checks[1].findings[0].next.to_string().starts_with("resolve the critical"));
-    assert_eq!(checks[3].findings[0].line, "3.6 would not know the member m (2); stored on b");
+    insta::assert_snapshot!(format!("{}\n{}", checks[1].findings[0].next, checks[3].findings[0].line));
 }
 
 #[test]
 fn next_member_is_a_follower_and_needs_a_healthy_cluster() {
     let next = |view: &ClusterEvidence| {
         let all = findings_after(view, &ClusterHistory::default(), Sources::default());
-        all.into_iter().find(|f| f.key.rule.as_str() == "versions_differ").unwrap().next.to_string()
+        all.into_iter().find(|f| f.key.rule.as_str() == "versions_differ").unwrap().next
     };
     let mut view = cluster(["3.6.9", "3.6.9", "3.6.17"]);
-    assert_eq!(next(&view), "upgrade m2 next; keep this order: m2, m1 (leader)");
-    let wait = "stop no member until m3 is healthy and in sync; keep this order: m2, m1 (leader)";
-    assert_eq!(next(&with_state(view.clone(), 2, MemberState::Refused, "")), wait);
+    let upgrade = next(&view);
+    assert_eq!(upgrade.member_names(), ["m2", "m1"]);
+    let wait = next(&with_state(view.clone(), 2, MemberState::Refused, ""));
+    assert_eq!(wait.member_names(), ["m3", "m2", "m1"]);
     view.members[2].lag = Some(5_000);
     assert_eq!(next(&view), wait);
-    assert!(next(&cluster(["3.6.10", "3.6.10", "3.7.4"])).starts_with("update the members of 3.6"));
+    insta::assert_snapshot!([upgrade, wait, next(&cluster(["3.6.10", "3.6.10", "3.7.4"]))].iter().join("\n"));
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn incomplete_check_names_no_next_member() {
     let lists = Err("permission denied".into());
     let stores = [MemberStores { label: "m2".into(), is_upgraded: false, lists, v2: Ok(V2Store::ApiOff) }];
     let checks = check(&cluster(["3.5.37", "3.5.37", "3.6.17"]), "3.6", stores.into());
-    assert!(checks[1].findings[0].next.to_string().starts_with("complete the checks"), "{checks:?}");
+    insta::assert_snapshot!(checks[1].findings[0].next);
 }
 
 #[test]

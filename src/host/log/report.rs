@@ -95,6 +95,7 @@ pub fn without_exit(report: LogReport) -> LogReport {
 
 #[cfg(test)]
 mod tests {
+    use crate::model::log::Cause;
     use proptest::prelude::*;
 
     use super::*;
@@ -142,7 +143,7 @@ mod tests {
         ] {
             let error = report(std::slice::from_ref(&stored)).exit_error.unwrap();
             assert_eq!(error.quote.raw(), "walpb: crc mismatch", "{stored}");
-            assert_eq!(error.known.unwrap().row().text, "its WAL is damaged");
+            assert_eq!(error.known.unwrap().row().text, Cause::DamagedWal.row().text);
         }
     }
 
@@ -176,10 +177,7 @@ mod tests {
             "panic: failed to open WAL".into(),
             "goroutine 1 [running]:".into(),
         ];
-        assert_eq!(
-            report(&lines).exit_error.unwrap().known.unwrap().row().text,
-            "it may not use one of its files"
-        );
+        assert_eq!(report(&lines).exit_error.unwrap().known, Some(Cause::NoPermission));
     }
 
     #[test]

@@ -380,6 +380,10 @@ impl fmt::Display for Argument<'_> {
 /// Only a test can search a sentence.
 #[cfg(test)]
 impl Sentence {
+    pub fn member_names(&self) -> Vec<String> {
+        self.members().map(ToString::to_string).collect()
+    }
+
     pub fn contains(&self, text: &str) -> bool {
         self.to_string().contains(text)
     }

@@ -216,8 +216,11 @@ fn quorum_is_not_lost_while_a_member_has_a_leader() {
     w.responds("http://10.0.0.1:2379", status(1, 0));
     let verdict = assess_cluster(&w.view());
     assert_eq!((verdict.kind, verdict.headline.as_str()), (VerdictKind::QuorumLost, "QUORUM LOST"));
-    assert!(verdict.reason.starts_with("1 of 3 voters responds"), "{verdict:?}");
-    assert!(verdict.reason.contains("m2 refuses connections"), "{}", verdict.reason);
+    assert!(matches!(
+        w.view().outage(),
+        Some(crate::model::Outage::QuorumLost { responding: 1, voters: 3, .. })
+    ));
+    assert!(verdict.reason.member_names().contains(&"m2".into()), "{verdict:?}");
 }
 
 #[test]
@@ -260,7 +263,7 @@ fn alarm_reported_by_all_members_is_listed_once() {
     let view = w.view();
     assert_eq!(view.alarms.len(), 1);
     assert_eq!(assess_cluster(&view).kind, VerdictKind::ReadOnly);
-    assert!(assess_cluster(&view).reason.contains("raised by m2"), "{}", assess_cluster(&view).reason);
+    assert_eq!(assess_cluster(&view).reason.member_names(), ["m2"]);
     // A member that stopped responding keeps its last values, but not its old alarms.
     w.responds("http://10.0.0.1:2379", status(1, 1));
     w.report("http://10.0.0.2:2379", ReportBody::Failed(refused()));

@@ -20,38 +20,38 @@ fn sample(name: &str) -> String {
 #[test]
 fn each_sample_names_its_cause_first_and_once() {
     let samples = [
-        ("bitnami-headless", 2, "headless service"),
-        ("compose-permission", 2, "may not use one of its files"),
-        ("cri-no-quorum", 2, "no leader"),
-        ("cri-sigterm", 1, "stopped by a signal again and again"),
-        ("cri-tocommit", 2, "older than the cluster remembers"),
-        ("db-freepages-34", 2, "db is damaged"),
-        ("docker-json-port", 2, "ports is in use"),
-        ("journal-34-address", 2, "does not have its address"),
-        ("journal-cut-by-pager", 2, "WAL is damaged"),
-        ("k3s-nospace", 2, "quota"),
-        ("k3s-own-certificate-expired", 2, "own certificate has expired"),
-        ("k3s-slow-fsync", 1, "disk is slow"),
-        ("late-heartbeats", 1, "heartbeats late"),
-        ("peer-certificate-copied-34", 2, "lacks its address"),
-        ("peer-certificate-expired-34", 2, "certificate of another member is not valid"),
-        ("rke2-not-a-member", 2, "differs from the member list"),
-        ("stern-removed", 2, "was removed from the cluster"),
-        ("stranger-cluster-id", 1, "member of another cluster"),
-        ("upgrade-v2-wal", 2, "v2 API"),
-        ("wal-torn-355", 2, "half written"),
+        ("bitnami-headless", 2),
+        ("compose-permission", 2),
+        ("cri-no-quorum", 2),
+        ("cri-sigterm", 1),
+        ("cri-tocommit", 2),
+        ("db-freepages-34", 2),
+        ("docker-json-port", 2),
+        ("journal-34-address", 2),
+        ("journal-cut-by-pager", 2),
+        ("k3s-nospace", 2),
+        ("k3s-own-certificate-expired", 2),
+        ("k3s-slow-fsync", 1),
+        ("late-heartbeats", 1),
+        ("peer-certificate-copied-34", 2),
+        ("peer-certificate-expired-34", 2),
+        ("rke2-not-a-member", 2),
+        ("stern-removed", 2),
+        ("stranger-cluster-id", 1),
+        ("upgrade-v2-wal", 2),
+        ("wal-torn-355", 2),
     ];
-    for (name, code, cause) in samples {
+    let mut lines = Vec::new();
+    for (name, code) in samples {
         let output = run(&["diagnose", "-o", "json", "--log", &sample(name)]);
+        assert_eq!(output.code, code, "{name}: {}", output.all());
         let report = json(&output);
-        let lines = report["findings"].as_array().unwrap().iter().map(|f| f["line"].as_str().unwrap());
-        let is_named = lines.positions(|line| line.contains(cause)).eq([0]);
-        assert!(is_named && output.code == code, "{name}: {}", output.all());
+        let findings = report["findings"].as_array().unwrap().iter();
+        lines.extend(findings.map(|f| format!("{name}: {}", f["line"].as_str().unwrap())));
     }
     let healthy = run(&["diagnose", "--log", &sample("healthy-start")]);
-    let expected =
-        "etcd: read 5 lines, 2026-03-09 10:15:00 to 10:20:00 UTC\nno findings at the end of the log\n";
-    assert_eq!((healthy.code, healthy.out.as_str()), (0, expected));
+    assert_eq!(healthy.code, 0);
+    insta::assert_snapshot!(lines.join("\n") + "\n\n" + &healthy.out);
     let other = run(&["diagnose", "--log", &format!("{SAMPLES}/README.md")]);
     assert!(other.code == 3 && other.err.contains("no line of etcd"), "{}", other.all());
     assert_eq!(fs::read_dir(SAMPLES).unwrap().count(), samples.len() + 2);
@@ -82,7 +82,7 @@ fn files_of_other_members_are_judged_but_not_rotated_ones() {
     for (name, code) in [("m1.log.1", 0), ("m2.log", 2)] {
         fs::copy(sample("docker-json-port"), path(name)).unwrap();
         let output = run(&["diagnose", "--log", &path("m1.log"), &path(name)]);
-        assert!(output.code == code && output.out.contains("ports is in use"), "{}", output.all());
+        assert!(output.code == code && output.out.contains(&Cause::PortInUse.row().text), "{}", output.all());
     }
 }
 

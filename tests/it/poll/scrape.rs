@@ -238,11 +238,7 @@ async fn clock_differences_of_seconds_are_found() {
     let endpoints: Vec<_> = fakes.iter().map(|(_, proxy)| Endpoint::parse(&proxy.address).unwrap()).collect();
     let mut diagnosis_watch = DiagnosisWatch::start(&access(Some(&format!("*:{port}"))), &endpoints);
     let finding = diagnosis_watch.wait_for_finding("clock", |_| true).await;
-    assert!(
-        finding.line().to_string().starts_with("the clock is off by")
-            && finding.line().to_string().ends_with("on all members"),
-        "{finding:?}"
-    );
+    assert!(finding.line().place().is_some_and(|place| place.is_whole_cluster), "{finding:?}");
     // With more responses, the estimate gets more exact. It starts above one second, and the real difference is three seconds.
     let started_at = Instant::now();
     loop {

@@ -39,18 +39,8 @@ fn puts_compaction_and_defragmentation_are_different_events() {
         (202, 20, 20_480),
         (260, 20, 20_480),
     ];
-    assert_eq!(
-        describe_events(&story),
-        [
-            "puts made the file 20 MiB larger in 2 min",
-            "30 MiB of pages were freed in 3 s",
-            "replaced by a file that is 40 MiB smaller"
-        ]
-    );
-    assert_eq!(
-        describe_events(&[(0, 40, 20_480), (60, 40, 30_720)]),
-        ["puts filled 10 MiB of free pages in 1 min"]
-    );
+    let within_the_file = describe_events(&[(0, 40, 20_480), (60, 40, 30_720)]);
+    insta::assert_snapshot!([describe_events(&story), within_the_file].concat().join("\n"));
 }
 
 #[test]
@@ -107,12 +97,12 @@ fn counters_distinguish_compaction_and_defragmentation() {
     story.extend((60..80).map(|s| (s, 60, 20, 5, 2)));
     story.extend((80..100).map(|s| (s, 20, 20, 5, 3)));
     let (history, id) = fed(&story);
-    let words: Vec<_> = member_events(&history, id).iter().map(PageEvent::describe).collect();
-    assert_eq!(words, ["compacted: 30 MiB of pages became free", "defragmented: the file is 40 MiB smaller"]);
+    let changes: Vec<_> = member_events(&history, id).iter().map(|e| (e.change, e.is_reported)).collect();
+    assert_eq!(changes, [(PageChange::Freed, true), (PageChange::Rewritten, true)]);
     // The same sizes without a defragmentation: the file was replaced.
     let mut story: Vec<_> = (0..60).map(|s| (s, 60, 50, 4, 2)).collect();
     story.extend((60..80).map(|s| (s, 20, 20, 4, 2)));
     let (history, id) = fed(&story);
-    let words: Vec<_> = member_events(&history, id).iter().map(PageEvent::describe).collect();
-    assert_eq!(words, ["replaced by a file that is 40 MiB smaller"]);
+    let changes: Vec<_> = member_events(&history, id).iter().map(|e| (e.change, e.is_reported)).collect();
+    assert_eq!(changes, [(PageChange::Rewritten, false)]);
 }

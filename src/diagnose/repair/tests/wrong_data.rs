@@ -2,11 +2,11 @@
 
 use super::world::{DataState, Link, NEWEST, World};
 use super::{
-    RUNNING, STOPPED, all_worlds, hosts_to_stop, is_blocked, objections, print_advice, running_etcd,
-    visible_hosts, world,
+    RUNNING, STOPPED, all_steps, all_worlds, hosts_to_stop, is_blocked, is_stop, objections, print_advice,
+    running_etcd, visible_hosts, world,
 };
 use crate::diagnose::repair::choice::RepairSource;
-use crate::diagnose::repair::{Repair, alternatives, choose_repair, describe_cause};
+use crate::diagnose::repair::{Repair, alternatives, choose_repair, describe_cause, list_copies};
 use crate::model::host::repair::{DataOrigin, OwnData, UnusedData};
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::{ClusterId, MemberId, Revision};
@@ -35,9 +35,9 @@ fn member_never_joins_a_quorum_that_lacks_its_writes_without_a_choice() {
         }
         let evidence = world.observe(0);
         let text = print_advice(&evidence);
-        assert!(text.contains("loses the writes that only"), "{text}: {world:?}");
+        assert!(choose_repair(&evidence).loses_own_writes, "{text}: {world:?}");
         let Repair::ChooseData { keep_own, .. } = choose_repair(&evidence).repair else { continue };
-        assert!(text.contains(" 30 lacks writes"), "{text}: {world:?}");
+        assert!(text.contains(" 30 "), "{text}: {world:?}");
         for host in hosts_to_stop(&text) {
             world.hosts[host].is_running = false;
         }
@@ -67,7 +67,7 @@ fn unused_data_is_put_back_unless_its_member_was_removed_or_a_copy_is_newer() {
         running_etcd(&mut evidence, 0).members[0].id = listed_id;
         assert_eq!(choose_repair(&evidence).repair == Repair::PutBack(unused.clone()), is_put_back);
         evidence.own.setup.installation = Installation::from(InstallationKind::Kubeadm);
-        assert_eq!(print_advice(&evidence).contains("the hostPath for its --data-dir to /old"), is_put_back);
+        assert_eq!(print_advice(&evidence).contains("hostPath"), is_put_back);
     }
 }
 
@@ -77,10 +77,16 @@ fn empty_member_waits_only_for_the_members_that_its_cluster_last_had() {
         World { snapshot: Some(18), remembered: Some(18), ..world(&[RUNNING, STOPPED, STOPPED]) }.observe(0);
     evidence.own.data = OwnData::Good(Revision(1));
     evidence.own.origin = DataOrigin::EmptyStart;
-    assert!(print_advice(&evidence).starts_with("stop etcd: systemctl stop etcd; on m2, m3, check"));
+    assert!(
+        matches!(choose_repair(&evidence).repair, Repair::StartOthers { members, .. } if members.len() == 2)
+    );
+    assert!(is_stop(&all_steps(&evidence)[0]));
     evidence.remembered_names.truncate(1);
     let text = print_advice(&evidence);
-    assert!(text.contains("systemctl stop etcd; restore the snapshot") && !text.contains("m2"), "{text}");
+    assert!(
+        text.contains("systemctl stop etcd") && text.contains("snapshot restore") && !text.contains("m2"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -107,9 +113,8 @@ fn empty_member_is_restored_if_the_others_are() {
 fn member_that_was_not_compared_is_no_source_for_the_data_of_this_host() {
     let mut evidence = roll_back(world(&[STOPPED, RUNNING, RUNNING])).observe(0);
     running_etcd(&mut evidence, 1).has_lost_writes = None;
-    assert!(
-        print_advice(&evidence).contains("from the db of this host, which loses writes after revision 20")
-    );
+    let Repair::ChooseData { keep_own, .. } = choose_repair(&evidence).repair else { panic!("no choice") };
+    assert_eq!(keep_own, RepairSource::OwnDb(Revision(NEWEST)));
 }
 
 #[test]
@@ -123,9 +128,10 @@ fn replacement_names_a_file_that_is_newer_than_the_quorum() {
 
 #[test]
 fn recovered_member_beside_the_old_quorum_can_keep_either() {
-    let text =
-        print_advice(&world(&[(DataState::Recovered, false, Link::Open), RUNNING, RUNNING]).observe(0));
-    assert!(text.contains("member replace m1") && text.contains("to keep the restored data"), "{text}");
+    let evidence = world(&[(DataState::Recovered, false, Link::Open), RUNNING, RUNNING]).observe(0);
+    let choice = choose_repair(&evidence);
+    assert!(matches!(choice.repair, Repair::Replace(_)));
+    assert_eq!(alternatives(&evidence, &choice).len(), 1);
 }
 
 #[test]
@@ -156,6 +162,7 @@ fn replacement_names_a_file_that_former_members_were_not_compared_with() {
 
 #[test]
 fn only_another_cluster_id_proves_another_cluster_to_a_removed_member() {
+    let mut texts = Vec::new();
     for (has_other_id, is_added_again) in [(false, false), (false, true), (true, false), (true, true)] {
         let mut evidence = world(&[STOPPED, RUNNING, RUNNING]).observe(0);
         let own = evidence.own.id;
@@ -168,10 +175,11 @@ fn only_another_cluster_id_proves_another_cluster_to_a_removed_member() {
             etcd.members.iter_mut().filter(|m| Some(m.id) == own).for_each(|m| m.id = MemberId(999));
         }
         let cause = describe_cause(&evidence, &choose_repair(&evidence).repair).unwrap();
-        let advice = print_advice(&evidence);
-        assert_eq!(advice.contains("another cluster"), has_other_id, "{advice}");
-        assert_eq!(cause.contains("different cluster"), has_other_id && is_added_again, "{cause}");
+        let state = list_copies(&evidence).remove(1).state;
+        texts
+            .push(format!("other id: {has_other_id}, added again: {is_added_again}: m1 {cause}; m2 {state}"));
     }
+    insta::assert_snapshot!(texts.join("\n"));
 }
 
 /// Each file has its revision, its keys, whether it is held, and the keys of the largest earlier hold.

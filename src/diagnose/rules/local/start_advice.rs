@@ -137,8 +137,8 @@ mod tests {
             (Cause::UnknownFlag, true, None, false),
         ] {
             let etcd = LocalEtcd { has_process, disk_free, ..LocalEtcd::default() };
-            let advice = fit_to_host("repair it".into(), &etcd, cause, "").to_string();
-            assert_eq!(advice.starts_with("a new etcd is starting"), waits, "{cause:?}: {advice}");
+            let advice = fit_to_host("repair it".into(), &etcd, cause, "");
+            assert_eq!(advice.steps()[0].text != "repair it", waits, "{cause:?}: {advice}");
         }
     }
 

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use itertools::Itertools;
 
-use super::{DAY, fsyncs, m2, observed};
+use super::{DAY, fsyncs, m2, observed, values};
+use crate::advice::next_step::Action;
+use crate::diagnose::tests::describe;
 use crate::diagnose::tests::history::{always, at, ms};
-use crate::diagnose::{Diagnoser, Diagnosis, Finding, LifeStage, Sources};
+use crate::diagnose::{Diagnoser, Diagnosis, Finding, LifeStage, RuleId, Sources};
 use crate::model::host::clients::{ClientLoad, ClientName};
 use crate::model::metrics::totals::ClusterTotals;
 use crate::model::{Bytes, ClusterEvidence, MemberState, Severity, VerdictKind};
@@ -24,8 +26,8 @@ fn follow(seconds: i64, mut change: impl FnMut(u64, &mut ClusterEvidence)) -> BT
     all
 }
 
-fn lines(findings: &[Finding]) -> Vec<String> {
-    findings.iter().map(|f| f.full_line().to_string()).collect()
+fn values_of(findings: &[Finding]) -> Vec<String> {
+    findings.iter().map(values).collect()
 }
 
 /// Returns each change of the verdict, with its second.
@@ -45,10 +47,10 @@ fn slow_commits(second: u64, evidence: &mut ClusterEvidence) {
 fn finding_has_the_value_of_now_and_ends_with_its_peak_and_its_times() {
     let all = follow(600, slow_commits);
     assert_eq!(verdicts(&all), [(115, VerdictKind::Warning), (230, VerdictKind::Healthy)]);
-    assert_eq!(lines(&all[&190].findings), ["a commit takes 600 ms on m2"]);
+    assert_eq!(values_of(&all[&190].findings), ["commit m2 600 ms"]);
     assert_eq!(all[&230].findings, []);
     let ended = all[&230].ended.iter().exactly_one().unwrap();
-    assert_eq!(ended.line(), "a commit took up to 1.2 s on m2");
+    assert_eq!(values(ended), "commit m2 1.2 s");
     assert_eq!([ended.since, ended.life.ended_at()], [Some(at(100)), Some(at(200))]);
     assert_eq!(ended.next.steps(), []);
     assert_eq!([500, 505].map(|s| all[&s].just_ended(at(s.cast_signed())).len()), [1, 0]);
@@ -60,7 +62,7 @@ fn value_below_its_warning_is_no_finding() {
         slow_commits(second, view);
         m2(view).backend_commit.as_mut().unwrap().add(&always(ms(90), second.min(300)));
     });
-    assert_eq!(lines(&all[&400].ended), ["a commit took up to 1.2 s on m2"]);
+    assert_eq!(values_of(&all[&400].ended), ["commit m2 1.2 s"]);
 }
 
 #[test]
@@ -85,7 +87,7 @@ fn unknown_value_ends_nothing() {
             }
         });
         let commit = all[&395].findings.iter().flat_map(Finding::parts).find(|f| f.signal.is_some()).unwrap();
-        assert_eq!(commit.line(), "a commit took up to 1.2 s on m2; unknown now");
+        assert_eq!((&*values(commit), commit.life.stage), ("commit m2 1.2 s", LifeStage::Unknown));
         assert_eq!((commit.severity, &all[&395].ended), (Severity::Warning, &vec![]));
         assert_eq!(all[&440].findings, []);
     }
@@ -112,7 +114,7 @@ fn follower_in_a_restart_loop_does_not_excuse_the_calls_of_another_member() {
             *view = with_state(view.clone(), 2, MemberState::Refused, "why");
         }
     });
-    assert_eq!(all[&100].findings[0].line(), "50% of the KV/Put calls fail on m2");
+    assert_eq!(values(&all[&100].findings[0]), "failed_calls KV/Put m2 50%");
 }
 
 #[test]
@@ -141,7 +143,8 @@ fn ended_load_keeps_the_client_of_its_own_time() {
         view.of_mut(1).clients = Some(Arc::new(Ok(vec![client])));
     });
     assert_eq!(all[&190].findings, []);
-    assert_eq!(lines(&all[&300].ended), ["clients read up to 64 MiB/s on m2; top client: 10.0.0.9"]);
+    assert_eq!(values_of(&all[&300].ended), ["client_reads m2 64 MiB/s"]);
+    assert!(all[&300].ended[0].full_line().ends_with("10.0.0.9"));
 }
 
 #[test]
@@ -154,9 +157,8 @@ fn flapping_link_is_one_warning_from_its_third_episode_until_twice_its_longest_g
     });
     let changes = verdicts(&all).into_iter().map(|(second, _)| second).collect_vec();
     assert_eq!(changes, [125, 150, 245, 270, 425, 660 + 2 * 160 + 5]);
-    let line =
-        "messages to or from m1 failed at up to 10/s on m2; this keeps coming back (4 episodes in 7 min)";
-    assert_eq!((lines(&all[&600].findings), all[&600].ended.len()), (vec![line.to_owned()], 0));
+    assert_eq!(all[&600].ended, []);
+    insta::assert_snapshot!(describe(&all[&600].findings));
     assert_eq!(all[&1_100].ended.iter().map(|f| f.since).collect_vec(), [Some(at(100))]);
 }
 
@@ -170,8 +172,9 @@ fn member_that_fails_again_and_again_is_a_warning_without_the_steps_of_its_failu
     let kinds = [150, 250, 300].map(|second| all[&second].verdict.kind);
     assert_eq!(kinds, [VerdictKind::Healthy, VerdictKind::Warning, VerdictKind::Healthy]);
     let finding = &all[&250].findings[0];
-    assert_eq!(finding.line(), "m2 became unhealthy; this keeps coming back (3 episodes in 2 min)");
-    assert!(!finding.next.to_string().contains("restart"), "{finding:?}");
+    assert_eq!((finding.life.stage, finding.life.current_episodes().len()), (LifeStage::Recurring, 3));
+    assert_eq!(finding.next.action(), Some(&Action::ShowSignals));
+    insta::assert_snapshot!(describe([finding]));
 }
 
 #[test]
@@ -190,7 +193,7 @@ fn effects_of_a_lost_quorum_end_with_it() {
         }
     });
     assert_eq!(verdicts(&all), [(100, VerdictKind::QuorumLost), (160, VerdictKind::Healthy)]);
-    assert_eq!(all[&160].ended[0].line(), "the quorum was lost");
+    assert_eq!(all[&160].ended[0].key.rule, RuleId::QuorumLost);
 }
 
 #[test]
@@ -211,10 +214,7 @@ fn dashboard_and_command_agree_that_a_stall_is_over() {
             [VerdictKind::Critical, VerdictKind::Healthy]
         );
         let ended = diagnoses[&180].ended.iter().exactly_one().unwrap();
-        assert_eq!(
-            (&*ended.line().to_string(), ended.life.stage),
-            ("fsync took over 8.2 s on m2", LifeStage::Ended)
-        );
+        assert_eq!((&*values(ended), ended.life.stage), ("fsync m2 8.2 s", LifeStage::Ended));
     }
 }
 

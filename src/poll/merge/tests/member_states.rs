@@ -32,7 +32,7 @@ fn corrupt_alarm_without_a_member_belongs_to_the_cluster() {
     w.responds("http://10.0.0.1:2379", corrupt).lists("http://10.0.0.1:2379", three()[..1].to_vec());
     let verdict = assess_cluster(&w.view());
     assert_eq!(verdict.kind, VerdictKind::Corrupt);
-    assert_eq!(verdict.reason, "CORRUPT alarm raised by the whole cluster: writes fail");
+    insta::assert_snapshot!(verdict.reason);
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn former_leader_with_a_frozen_disk_is_not_healthy() {
     let view = detector.correct(frozen_leader(&mut w));
     let verdict = assess_cluster(&view);
     assert_eq!(verdict.kind, VerdictKind::Degraded, "{verdict:?}");
-    assert!(verdict.reason.contains("m1 has no leader: follows a former leader"), "{verdict:?}");
+    insta::assert_snapshot!(verdict.reason);
 }
 
 #[test]

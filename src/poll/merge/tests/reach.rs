@@ -33,7 +33,7 @@ fn members_behind_a_load_balancer_are_not_down() {
     assert_eq!(hidden(&w), [(MemberState::OutOfReach, Some(true)); 2]);
     let verdict = assess_cluster(&w.view());
     assert_eq!(verdict.kind, VerdictKind::Healthy, "{verdict:?}");
-    assert_eq!(verdict.reason, "m2, m3 not reachable from this host");
+    assert_eq!(verdict.reason.member_names(), ["m2", "m3"]);
     assert_eq!(w.view().tolerated_failures(), None, "it is not known");
 }
 
@@ -67,7 +67,7 @@ fn leader_without_a_tunnel_is_not_down() {
     let view = w.view();
     assert_eq!(view.members[1].state, MemberState::OutOfReach);
     assert_eq!(view.leader, Some(MemberId(2)));
-    assert_eq!(assess_cluster(&view).reason, "m2 not reachable from this host");
+    assert_eq!(assess_cluster(&view).reason.member_names(), ["m2"]);
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn proxy_is_a_warning_and_hides_member_ids() {
         let view = w.view();
         let verdict = assess_cluster(&view);
         assert_eq!(verdict.kind, VerdictKind::Warning, "{verdict:?}");
-        assert_eq!(verdict.reason, "proxy:23790 is a gRPC proxy: use the members' own endpoints");
+        assert!(verdict.reason.contains("proxy:23790"), "{verdict:?}");
         let labels: Vec<_> = view.members.iter().map(|m| (m.label(), m.id)).collect();
         assert_eq!(labels, [("proxy:23790".to_owned(), None)]);
     }
@@ -171,7 +171,7 @@ fn advertised_url_without_our_certificates_is_no_outage() {
             w.report(url, ReportBody::Failed(error.clone()));
         }
         let verdict = assess_cluster(&w.view());
-        assert_eq!(verdict.reason, "m2, m3 not reachable from this host", "{error}");
+        assert_eq!(verdict.reason.member_names(), ["m2", "m3"], "{error}");
     }
 }
 
