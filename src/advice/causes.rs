@@ -160,7 +160,12 @@ impl Remedy {
 impl LogEntry {
     /// Returns a text such as `its disk is slow`. It is empty for a message that is not in the table.
     pub fn meaning(&self) -> &'static str {
-        self.cause.map_or("", |cause| &cause.row().text)
+        match self.cause {
+            // etcd warns with this line after a request that has taken over 300 ms.
+            Some(Cause::Noise) if self.text.raw().starts_with("request stats") => "slow request",
+            Some(cause) => &cause.row().text,
+            None => "",
+        }
     }
 }
 

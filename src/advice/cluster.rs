@@ -96,7 +96,7 @@ impl ClusterEvidence {
         let installation = self.installation_of(m);
         if self.can_host_tell_more(m) && self.may_have_unseen_containers() {
             let as_root = NextStep::shell("find the cause as root", "sudo etcdtop diagnose").on("its host");
-            return as_root.then(self.give_log_advice(&installation).only_if("if you cannot"));
+            return as_root.then(self.give_log_advice(&installation).only_if("without root"));
         }
         if !installation.row().can_inspect_host || !self.seems_local(m) {
             return installation.diagnose_advice("that host");
@@ -120,7 +120,7 @@ impl ClusterEvidence {
     /// Returns the next step that lets etcdtop explain a log that it has not read.
     pub(crate) fn give_log_advice(&self, installation: &Installation) -> NextStep {
         NextStep::shell(
-            "give its log to etcdtop",
+            "pass its log to etcdtop",
             self.log_command(installation, installation.row().print_log),
         )
         .about_log()

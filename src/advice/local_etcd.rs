@@ -18,11 +18,13 @@ impl BlockingProcess {
                 NextStep::shell("look for disk errors", "dmesg").then(format!("stop process {pid}"))
             }
             (ProcessState::Suspended, "etcd") => {
-                NextStep::shell("end that old etcd, which keeps its data", format!("kill -9 {pid}"))
+                NextStep::shell("kill the old etcd process, which keeps its data", format!("kill -9 {pid}"))
             }
-            (_, "etcd") if self.port.is_some() => NextStep::shell("see what it is", format!("ps -fp {pid}"))
-                .then("stop it, unless it is the etcd that has your data"),
-            _ => NextStep::shell("see what it is", format!("ps -fp {pid}")).then("stop it"),
+            (_, "etcd") if self.port.is_some() => {
+                NextStep::shell("identify the process", format!("ps -fp {pid}"))
+                    .then("stop that process, unless it is the etcd that has your data")
+            }
+            _ => NextStep::shell("identify the process", format!("ps -fp {pid}")).then("stop that process"),
         }
     }
 }

@@ -75,7 +75,7 @@ pub fn list_recent_events(
             }
         }
         let text = if is_rolling_restart(evidence) {
-            "started (all members in turn, as in a planned restart)"
+            "started (rolling restart, probably planned)"
         } else {
             "started"
         };
@@ -226,12 +226,12 @@ fn from_log(
             (LogEvent::Started, Some(LogEvent::Stopped)) => {
                 "restarted after a clean stop (planned, or by its supervisor)"
             }
-            (LogEvent::Started, Some(LogEvent::Started)) => "restarted after a kill or a crash",
+            (LogEvent::Started, Some(LogEvent::Started)) => "restarted after a SIGKILL or a crash",
             (LogEvent::Started, _) => "started",
             (LogEvent::Failed, _) => "exited with an error",
             (LogEvent::LeaderLost | LogEvent::LeaderMoved, _) if is_near_start(evidence, None, at) => "",
             (LogEvent::LeaderLost, Some(LogEvent::Started) | None) if !is_near_move => "lost its leader",
-            (LogEvent::LeaderMoved, _) => "took part in a move of the leader",
+            (LogEvent::LeaderMoved, _) => "took part in a leader transfer",
             (LogEvent::DefragmentationFailed, _) => "failed to defragment",
             _ => "",
         };

@@ -190,7 +190,7 @@ fn check_cluster_version(check: &mut UpgradeCheck, evidence: &ClusterEvidence, t
                 "if it stays so, start or remove each member that is down, also a learner",
                 evidence.connection.etcdtop("member list"),
             )
-            .after("wait some seconds");
+            .after("wait a few seconds");
             check.add("cluster_version_old", severity, line, next);
         }
         Some(_) => {}

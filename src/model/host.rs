@@ -165,7 +165,7 @@ impl MemberHost {
         if let Ok(disk) = &self.disk {
             let file_system = disk.file_system.as_ref().map_or_else(String::new, |name| format!("{name}, "));
             rows.extend([
-                ("disk kind", file_system + &describe(&disk.kind, ToString::to_string)),
+                ("disk type", file_system + &describe(&disk.kind, ToString::to_string)),
                 ("disk load", describe(&disk.busy, |share| format!("{} busy", percent(*share)))),
                 ("data directory", disk.directory.to_string()),
             ]);

@@ -133,7 +133,7 @@ fn expired_certificate_and_damaged_wal_are_repaired_as_printed() {
              -extfile <(echo extendedKeyUsage=clientAuth)",
     );
     let found = diagnose(node).expect("/etc/kubernetes/pki/apiserver-etcd-client.crt", "kubeadm certs renew");
-    node.run(text_after(&found.next, "renew it (").trim_end_matches(')'));
+    node.run(text_after(&found.next, "renew the certificate (").trim_end_matches(')'));
     node.run("etcdtop diagnose --for 0s");
 
     node.run(&format!("{}; pkill -x etcd", damage_wal("/registry/namespaces/shop")));
@@ -153,7 +153,7 @@ fn expired_certificate_and_damaged_wal_are_repaired_as_printed() {
     node.run(&found.command_of("move its data back"));
     // etcdutl must come from the image in the moved manifest.
     node.run("etcdtop recover quorum --dry-run");
-    node.run(text_after(&diagnose(node).next, "start it (").trim_end_matches(')'));
+    node.run(text_after(&diagnose(node).next, "start etcd (").trim_end_matches(')'));
     node.run("pkill -KILL -x kube-apiserver || true");
     wait_until_ready(node);
     node.run("kubectl -n shop get configmap proof");

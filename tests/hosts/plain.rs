@@ -75,8 +75,8 @@ fn third_stop_in_a_row_is_a_restart_loop_while_etcd_is_healthy() {
         wait_for_exits(host, stops);
         wait_until_healthy(&cluster.hosts[..1]);
         let report = host.try_run("etcdtop diagnose --for 0s").out;
-        assert_eq!(report.contains("again and again"), stops >= 3, "{report}");
+        assert_eq!(report.contains("repeatedly"), stops >= 3, "{report}");
     }
     host.run("systemctl stop etcd");
-    diagnose(host).expect("m1 is stopped by a signal again and again", "systemctl start etcd");
+    diagnose(host).expect("m1 is stopped by a signal repeatedly", "systemctl start etcd");
 }

@@ -232,7 +232,7 @@ fn watchdog_of_systemd_is_found_in_the_journal() {
     host.run("systemctl start etcd");
     wait_until(host, "journalctl -u etcd | grep 'restart counter is at 3'");
     host.try_run("etcdtop diagnose --for 0s --explain")
-        .expect_text("again and again")
+        .expect_text("repeatedly")
         .expect_text("remove WatchdogSec");
     host.run(&format!("rm {drop_in}; systemctl daemon-reload; systemctl restart etcd"));
     host.try_run("etcdtop diagnose --for 0s --explain").expect_text("Watchdog timeout");

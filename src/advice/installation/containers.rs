@@ -14,12 +14,12 @@ impl Installation {
         let (text, next) = match problem {
             ContainerProblem::Paused => (
                 "does not respond: its container is paused".into(),
-                NextStep::shell("resume it", "{kind} unpause {container}"),
+                NextStep::shell("unpause the container", "{kind} unpause {container}"),
             ),
             ContainerProblem::StartFailed(error) => (
                 format!("does not run: its container cannot start. The engine says: {error}"),
-                NextStep::from("correct that")
-                    .then(NextStep::shell("then start it", "{kind} start {container}")),
+                NextStep::from("correct that error")
+                    .then(NextStep::shell("start the container", "{kind} start {container}")),
             ),
             ContainerProblem::Dead => (
                 "does not run: its container is partly removed".into(),

@@ -17,7 +17,7 @@ pub(super) const K3S: InstallationRow = InstallationRow {
         "journalctl -u k3s",
     )],
     stop: &[FixedStep::shell("stop k3s", "systemctl stop k3s")],
-    start: &[FixedStep::shell("start it", "systemctl start k3s")],
+    start: &[FixedStep::shell("start k3s", "systemctl start k3s")],
     check_kubelet: None,
     set_flag: "add {flag}={value} to etcd-arg in /etc/rancher/{kind}/config.yaml",
     rejoin: &[],
@@ -25,7 +25,7 @@ pub(super) const K3S: InstallationRow = InstallationRow {
     may_start_empty: true,
     remove_member: Some("turn its service off, and run kubectl delete node NODE"),
     renew_certificates: &[FixedStep::shell(
-        "renew it",
+        "renew the certificate",
         "systemctl stop k3s && k3s certificate rotate && systemctl start k3s",
     )],
     file_limit: "LimitNOFILE of its service",
@@ -44,7 +44,7 @@ pub(super) const RKE2: InstallationRow = InstallationRow {
     repairs: Repairs::Manual(&manuals::RKE2),
     // `systemctl stop rke2-server` leaves etcd running.
     stop: &[FixedStep::shell("stop RKE2 and all its pods", "rke2-killall.sh")],
-    start: &[FixedStep::shell("start it", "systemctl start rke2-server")],
+    start: &[FixedStep::shell("start RKE2", "systemctl start rke2-server")],
     read_log: &[FixedStep::shell(
         "read /var/log/pods/kube-system_etcd-*, and the log of RKE2",
         "journalctl -u rke2-server",
@@ -55,7 +55,7 @@ pub(super) const RKE2: InstallationRow = InstallationRow {
         FixedStep::shell("read the log of RKE2", "journalctl -u rke2-server"),
     ],
     renew_certificates: &[FixedStep::shell(
-        "renew it",
+        "renew the certificate",
         "systemctl stop rke2-server && rke2 certificate rotate && systemctl start rke2-server",
     )],
     embedded_in: None,
@@ -71,8 +71,11 @@ pub(super) const K0S: InstallationRow = InstallationRow {
     print_log: Some("journalctl -u k0scontroller -n 5000 -o short-iso"),
     find_stopper: &[FixedStep::shell("read the last lines before each start", "journalctl -u k0scontroller")],
     stop: &[FixedStep::shell("stop k0s", "systemctl stop k0scontroller")],
-    start: &[FixedStep::shell("start it", "systemctl start k0scontroller")],
-    renew_certificates: &[FixedStep::shell("renew it by a restart", "systemctl restart k0scontroller")],
+    start: &[FixedStep::shell("start k0s", "systemctl start k0scontroller")],
+    renew_certificates: &[FixedStep::shell(
+        "restart k0s, which renews the certificate",
+        "systemctl restart k0scontroller",
+    )],
     set_flag: "set {flag}: \"{value}\" under spec.storage.etcd.extraArgs in /etc/k0s/k0s.yaml",
     remove_member: Some("run k0s etcd leave --peer-address {host}, and stop k0s there"),
     metrics_url: None,
@@ -95,7 +98,7 @@ pub(super) const OPENSHIFT: InstallationRow = InstallationRow {
     )],
     stop: &[FixedStep::shell("stop etcd", "/usr/local/bin/disable-etcd.sh")],
     start: &[FixedStep::shell(
-        "start it",
+        "start etcd",
         "mv /home/core/assets/manifests-stopped/etcd-pod.yaml /etc/kubernetes/manifests/",
     )],
     check_kubelet: Some(&[FixedStep::advice("check that the kubelet runs")]),
@@ -121,9 +124,12 @@ pub(super) const TALOS: InstallationRow = InstallationRow {
     read_log: &[FixedStep::shell("read etcd's log", "talosctl -n {host} logs etcd")],
     print_log: Some("talosctl -n {host} logs etcd"),
     find_stopper: &[FixedStep::shell("read the events of the service", "talosctl -n {host} service etcd")],
-    stop: &[FixedStep::shell("switch its node off", "talosctl -n {host} shutdown --force")],
+    stop: &[FixedStep::shell("shut down its node", "talosctl -n {host} shutdown --force")],
     start: &[FixedStep::shell("start its node, or reboot it", "talosctl -n {host} reboot")],
-    renew_certificates: &[FixedStep::shell("renew it by a reboot", "talosctl -n {host} reboot")],
+    renew_certificates: &[FixedStep::shell(
+        "reboot the node, which renews the certificate",
+        "talosctl -n {host} reboot",
+    )],
     set_flag: "set {flag}: \"{value}\" under cluster.etcd.extraArgs in the machine configuration",
     may_start_empty: false,
     remove_member: Some("run talosctl -n {host} etcd leave, if that node still works"),

@@ -55,7 +55,7 @@ impl Installation {
         let recover =
             NextStep::shell("free space and disarm the alarm", "etcdtop recover nospace").on("one server");
         let start = self.start_advice().only_if(format!("now that {} can write again", row.name));
-        Some(run_alone.then(recover).then(start.after("end the separate etcd").on("each server")))
+        Some(run_alone.then(recover).then(start.after("stop the separate etcd").on("each server")))
     }
 
     /// Returns `by_user`, unless the distribution promotes its learners.

@@ -19,14 +19,14 @@ pub(super) const UNKNOWN: InstallationRow = InstallationRow {
         ),
     ],
     stop: &[FixedStep::advice("stop etcd")],
-    start: &[FixedStep::advice("start it")],
+    start: &[FixedStep::advice("start etcd")],
     check_kubelet: None,
     set_flag: "set --{flag}={value}",
     rejoin: &[Text("For the exact commands, use --installation KIND.")],
     rejoin_variables: Some("Or set these variables, without the flags:"),
     may_start_empty: true,
     remove_member: None,
-    renew_certificates: &[FixedStep::advice("renew it")],
+    renew_certificates: &[FixedStep::advice("renew the certificate")],
     file_limit: "its limit of open files",
     metrics_url: None,
     embedded_in: None,
@@ -43,7 +43,7 @@ pub(super) const PROCESS: InstallationRow = InstallationRow {
         FixedStep::advice("check its health check and its timeouts"),
     ],
     stop: &[FixedStep::advice("stop the etcd process")],
-    start: &[FixedStep::advice("start it with its former command line")],
+    start: &[FixedStep::advice("start etcd with its former command line")],
     set_flag: "set --{flag}={value} in its command line",
     rejoin: &[Text("Set the flags in its command line, or in its --config-file if it has one.")],
     ..UNKNOWN
@@ -58,7 +58,7 @@ pub(super) const SYSTEMD: InstallationRow = InstallationRow {
         FixedStep::advice("if systemd stops it, remove WatchdogSec, or raise TimeoutStartSec"),
     ],
     stop: &[FixedStep::shell("stop etcd", "systemctl stop {unit}")],
-    start: &[FixedStep::shell("start it", "systemctl start {unit}")],
+    start: &[FixedStep::shell("start etcd", "systemctl start {unit}")],
     set_flag: "set --{flag}={value} in ExecStart or {variable}={value} in the EnvironmentFile (not both)",
     rejoin: &[
         Text(
@@ -98,7 +98,7 @@ pub(super) const KUBEADM: InstallationRow = InstallationRow {
         FixedStep::shell("look for a probe that fails", "journalctl -u kubelet -g etcd"),
     ],
     stop: &[FixedStep::shell("stop etcd", "mv /etc/kubernetes/manifests/etcd.yaml /etc/kubernetes/")],
-    start: &[FixedStep::shell("start it", "mv /etc/kubernetes/etcd.yaml /etc/kubernetes/manifests/")],
+    start: &[FixedStep::shell("start etcd", "mv /etc/kubernetes/etcd.yaml /etc/kubernetes/manifests/")],
     check_kubelet: Some(&[FixedStep::shell("check that the kubelet runs", "systemctl status kubelet")]),
     set_flag: "set --{flag}={value} in etcd.yaml and in the ConfigMap kubeadm-config",
     rejoin: &[
@@ -109,7 +109,7 @@ pub(super) const KUBEADM: InstallationRow = InstallationRow {
         Text("kubeadm join adds its own member: to use it, stop any running plan and remove this member."),
     ],
     rejoin_variables: None,
-    renew_certificates: &[FixedStep::shell("renew it", "kubeadm certs renew {certificate}")],
+    renew_certificates: &[FixedStep::shell("renew the certificate", "kubeadm certs renew {certificate}")],
     ..UNKNOWN
 };
 
@@ -122,7 +122,7 @@ pub(super) const DOCKER: InstallationRow = InstallationRow {
         "{kind} events --since 1h --until 0s --filter container={container}",
     )],
     stop: &[FixedStep::shell("stop etcd", "{kind} stop {container}")],
-    start: &[FixedStep::shell("start it", "{kind} start {container}")],
+    start: &[FixedStep::shell("start etcd", "{kind} start {container}")],
     set_flag: "set --{flag}={value} in the command of the container",
     rejoin: &[
         Text("On the host, its data is in {data_dir}/member."),

@@ -84,7 +84,7 @@ pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
             Text("Give the files to the user of etcd. Delete your own pods, and set the replicas back."),
         ],
     },
-    renew_certificates: &[FixedStep::advice("renew it in the Secret that the pods mount")],
+    renew_certificates: &[FixedStep::advice("renew the certificate in the Secret that the pods mount")],
     ..UNKNOWN
 };
 
@@ -97,7 +97,7 @@ pub(super) const BITNAMI: InstallationRow = InstallationRow {
         "lower replicaCount with helm upgrade. Otherwise its pod deletes its data, and joins again",
     ),
     renew_certificates: &[FixedStep::advice(
-        "renew it in the Secret that existingSecret names in the Helm values",
+        "renew the certificate in the Secret that existingSecret names in the Helm values",
     )],
     ..STATEFUL_SET
 };
@@ -112,7 +112,7 @@ pub(super) const OPERATOR: InstallationRow = InstallationRow {
     set_flag: "set {flag} to {value} in the resource of the operator",
     rejoin: &[],
     renew_certificates: &[FixedStep::advice(
-        "renew it in the Secret that the resource of the operator names",
+        "renew the certificate in the Secret that the resource of the operator names",
     )],
     ..STATEFUL_SET
 };

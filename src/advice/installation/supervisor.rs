@@ -97,14 +97,14 @@ impl SupervisorReport {
             Some(file) => format!("read {file}").into(),
             None => NextStep::shell("read its log", format!("journalctl -u {unit}")),
         };
-        let restart = NextStep::shell("then restart it", format!("systemctl restart {unit}"));
+        let restart = NextStep::shell("restart the unit", format!("systemctl restart {unit}"));
         match self.errors.first() {
             Some(error) if error.raw().ends_with("9/KILL") => {
                 NextStep::shell("look for the OOM killer", "dmesg").then(restart)
             }
             Some(_) => read_log.then("correct the first error").then(restart),
             None if self.is_started() => read_log.only_if("if etcd does not start within 5 min"),
-            None => NextStep::shell("start it", format!("systemctl start {unit}")),
+            None => NextStep::shell("start the unit", format!("systemctl start {unit}")),
         }
     }
 }

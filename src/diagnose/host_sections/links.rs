@@ -28,7 +28,7 @@ fn describe_link(evidence: &ClusterEvidence, link: &PeerLink) -> HostRow {
         None => cells.extend([NO_VALUE; 4].map(String::from)),
     }
     let details = match link.state {
-        LinkState::Stalled => vec!["the same bytes are sent again and again, and not acknowledged".into()],
+        LinkState::Stalled => vec!["TCP retransmits the same data, and gets no ACK".into()],
         LinkState::Opening => vec!["etcd tries to connect to this address, and has no reply".into()],
         LinkState::OnlyIncoming => vec!["it connects to this member, which has no connection to it".into()],
         LinkState::OnlyOutgoing => vec!["it has no connection to the peer port of this member".into()],

@@ -173,11 +173,11 @@ fn steps_of(evidence: &RepairEvidence, repair: &Repair, loss: &str) -> NextStep 
     let own = &evidence.own;
     let installation = &own.setup.installation;
     let stop = stop_etcd_step(installation);
-    let disable = stop.clone().then(installation.by_owner("disable it", "keep it stopped"));
+    let disable = stop.clone().then(installation.by_owner("disable the etcd service", "keep etcd stopped"));
     let start = advise_start(own);
     let first_stop = if must_stop(evidence) { stop.clone() } else { NextStep::default() };
     match repair {
-        Repair::Nothing => NextStep::etcdtop("find out what it needs", "diagnose"),
+        Repair::Nothing => NextStep::etcdtop("find out what this member needs", "diagnose"),
         Repair::Mount(path) => stop
             .then(format!("mount {}", quoted_path(path)))
             .then("if that disk is lost, remove its mount from /etc/fstab, or its mount unit")
@@ -216,7 +216,7 @@ fn steps_of(evidence: &RepairEvidence, repair: &Repair, loss: &str) -> NextStep 
         Repair::ChooseData { others, .. } => stop
             .then(save_on(labels(others)))
             .then(diagnose_on(labels(others), "look for their former data"))
-            .then("if it is lost, choose the data to keep"),
+            .then("if that data is lost, choose the data to keep"),
         Repair::DiagnoseOthers(names) => first_stop
             .then("keep its data")
             .then(diagnose_on(Sentence::from_names(names), "find out why there is no leader")),
@@ -224,9 +224,9 @@ fn steps_of(evidence: &RepairEvidence, repair: &Repair, loss: &str) -> NextStep 
             stop.then(change_member(own, peer, "remove", loss)).then("add it again")
         }
         Repair::Replace(peer) => stop.then(change_member(own, peer, "replace", loss)),
-        Repair::Join(peer) => {
-            disable.then("continue only if you need it").then(add_member(own, loss).on(peer.named()))
-        }
+        Repair::Join(peer) => disable
+            .then("continue only if this host must be a member again")
+            .then(add_member(own, loss).on(peer.named())),
         Repair::StartAsNew(members) => stop.then(advise_first_start(own, members, loss)),
         Repair::KeepStopped(name) => stop
             .then(diagnose_on(NamedMember::from_name(name), "repair the other cluster"))
@@ -305,11 +305,11 @@ pub fn advise_revert(setup: &OwnSetup, previous: PreviousDb) -> NextStep {
                 format!("bbolt surgery revert-meta-page {db} --output db.reverted"),
             ))
             .then(NextStep::shell(
-                "give the copy to the owner of the db",
+                "give the copy the owner of the db",
                 format!("chmod 600 db.reverted && chown --reference={db} db.reverted"),
             ))
             .then(NextStep::shell(
-                "put it in place, and keep the damaged db as a backup",
+                "put the copy in place, and keep the damaged db as a backup",
                 format!("mv -T --backup=numbered db.reverted {db}"),
             ));
     if !previous.can_catch_up {
@@ -369,7 +369,7 @@ pub(super) fn advise_new_cluster(evidence: &RepairEvidence, source: &RepairSourc
         ));
     }
     if !next.steps().is_empty() {
-        next = next.then("continue only if you have found nothing better");
+        next = next.then("continue only if you have found no newer copy of the data");
     }
     let installation = &evidence.own.setup.installation;
     let is_managed = installation.kind.is_managed();

@@ -114,7 +114,7 @@ pub(super) fn search_files(evidence: &RepairEvidence, kept: Option<Revision>) ->
     {
         let path = evidence.own.setup.data_dir.as_deref().map_or("its data".into(), quoted_path);
         next = NextStep::shell(format!("check that the disk of {path} is mounted"), "lsblk -f")
-            .then("if it is not, mount it while etcd is stopped, and ask etcdtop again");
+            .then("if the disk is not mounted, mount it while etcd is stopped, and diagnose again");
     }
     let unread = evidence.unread_copies.iter().take_while(|copy| !copy.is_unpacked);
     if let Some(copy) = unread.min_by_key(|copy| copy.unpack_command.is_none()) {
@@ -157,7 +157,7 @@ pub(super) fn search_members(evidence: &RepairEvidence) -> NextStep {
 }
 
 pub(super) fn diagnose_again() -> NextStep {
-    NextStep::etcdtop("get the new advice", "diagnose")
+    NextStep::etcdtop("diagnose again", "diagnose")
 }
 
 pub fn diagnose_on(host: impl Into<Sentence>, text: impl Into<Sentence>) -> NextStep {

@@ -29,8 +29,8 @@ pub const RULES: &[Rule] = &[
     },
     Rule {
         id: RuleId::KeyUsage,
-        meaning: "A list without pages holds all its objects in memory, several times. Many events mean \
-            that something fails again and again. Each lease needs memory, and a proposal when it expires.",
+        meaning: "An unpaginated list holds all its objects in memory, several times. Many events mean \
+            that something fails repeatedly. Each lease needs memory, and a proposal when it expires.",
         past: Past::Sentence("there were many events or unused leases"),
         pane: Pane::Keys,
         find: key_usage,
@@ -149,7 +149,7 @@ fn describe_fight(key: &KeyGroup, counts: &WriteCounts) -> String {
     format!("{names} overwrite each other in {}", shortened(&key.label(), MAX_LABEL))
 }
 
-const END_FIGHT: &str = "configure one of them to leave these fields alone";
+const END_FIGHT: &str = "configure one of the writers to ignore these fields";
 
 fn writers(input: &Evidence<'_>, found: &mut FindingCollector) {
     filled_by_writer(input, found);
@@ -255,7 +255,7 @@ fn many_events(input: &Evidence<'_>, found: &mut FindingCollector) {
     let parts: Vec<_> = of_writes.into_iter().chain(of_data).collect();
     if !parts.is_empty() {
         let line = format!("events are {}", parts.join(" and "));
-        let next = NextStep::shell("find what fails", "kubectl events --all-namespaces");
+        let next = NextStep::shell("find the source of the events", "kubectl events --all-namespaces");
         found.add(Severity::Note, None, line, next);
     }
 }
@@ -267,7 +267,7 @@ fn large_resource(input: &Evidence<'_>, found: &mut FindingCollector) {
         let severity = if size > RESOURCE_WARNING { Severity::Warning } else { Severity::Note };
         let ago = measured(input, sizes.at);
         let line = sentence!("listing all {resource} costs the API server at least {}{}", Part::VALUE, ago);
-        let f = found.add(severity, None, line, "list them by namespace, and delete unused ones");
+        let f = found.add(severity, None, line, "list these objects by namespace, and delete unused ones");
         let limit = if severity == Severity::Warning { RESOURCE_WARNING } else { RESOURCE_NOTE };
         f.measurement = Some(Measurement::from_count(size.0, limit.0, Unit::Bytes));
         f.past_statement = sentence!("all {resource} had up to {}", Part::VALUE);

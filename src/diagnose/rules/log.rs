@@ -65,7 +65,7 @@ fn add_cause(
     f.past_statement = sentence!(
         "the log{} warned: {}{}",
         Part::Place(vec![log.named_member()].into()),
-        <&str>::from(cause).replace('_', " "),
+        &cause.row().text,
         amount
     );
     let delay = tally.worst.filter(|worst| !worst.is_zero());
@@ -108,8 +108,8 @@ fn add_unknown(log: &JudgedLog<'_>, found: &mut FindingCollector) {
     let message: String = commonest.group.describe_message().chars().take(70).collect();
     let line =
         sentence!("{} logs warnings without a known cause ({tally}), such as: {message}", log.named_member());
-    let next = NextStep::etcdtop("if something fails, list them", "diagnose --explain")
-        .then("search etcd's issues for them");
+    let next = NextStep::etcdtop("if something fails, list the warnings", "diagnose --explain")
+        .then("search etcd's issues for these warnings");
     let f = found.add_from_log(log, Severity::Note, line, next);
     f.can_wait = log.member.is_some_and(|m| m.state.is_healthy());
     f.extend_evidence(log.describe(&groups));

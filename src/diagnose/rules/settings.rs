@@ -56,7 +56,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         id: RuleId::TlsSetting,
         meaning: "etcd checks a certificate only for a new connection, so a cluster can work until the \
-            next restart. etcdtop assumes that all members trust the same authorities.",
+            next restart. etcdtop assumes that all members trust the same CAs.",
         past: Past::OfMembers("had a wrong TLS setting"),
         onset: Onset::Delayed,
         find: tls::problems,

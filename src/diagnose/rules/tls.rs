@@ -19,9 +19,9 @@ use crate::model::{ClusterView, MemberId, MemberState, Part, Sentence, Severity,
 pub const RULES: &[Rule] = &[
     Rule {
         id: RuleId::CertificateExpires,
-        meaning: "Clients refuse a member if its certificate or its authority has expired. etcd reads its \
+        meaning: "Clients refuse a member if its certificate or its CA has expired. etcd reads its \
             certificate and key for each connection, so a renewed certificate needs no restart. It reads \
-            --trusted-ca-file only at its start, so a new authority needs a restart. etcdtop sees a peer \
+            --trusted-ca-file only at its start, so a new CA needs a restart. etcdtop sees a peer \
             certificate only on the host of its member.",
         past: Past::Sentence("a certificate was about to expire, or had expired"),
         pane: Pane::MemberDetails,
@@ -123,12 +123,12 @@ fn certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
     let of_peers = input.view.local_etcd.as_ref().and_then(|etcd| etcd.peer_authority.as_ref());
     for authority in known.clone().filter_map(|(_, c)| c.authority.as_ref()).chain(of_peers).unique() {
         let Some(end) = expiry(input, None, authority.not_after) else { continue };
-        let name = format!("the certificate authority {}", authority.subject);
-        let next = NextStep::from("add a new authority to the trusted ones of members and clients")
+        let name = format!("the CA certificate {}", authority.subject);
+        let next = NextStep::from("add a new CA to the trusted CA files of members and clients")
             .then("restart one member at a time")
             .then("then renew the certificates");
         let installation = input.view.installation();
-        let manual = format!("replace the authority as the manual of {} says", installation.row().name);
+        let manual = format!("replace the CA as the manual of {} says", installation.row().name);
         let f = end.report(found, None, name.into(), installation.by_owner(next, manual.into()));
         f.key.subject = Some(authority.subject.to_string());
         if authority.not_after <= input.view.at {

@@ -103,8 +103,8 @@ fn downgrade_target(input: &Evidence<'_>) -> Option<String> {
 fn downgrade(input: &Evidence<'_>, found: &mut FindingCollector) {
     if let Some(target) = downgrade_target(input) {
         let line = format!("a downgrade to {target} is in progress");
-        let next = NextStep::new("or cancel it", Means::Etcdctl("downgrade cancel".into()))
-            .after("finish it, one member at a time");
+        let next = NextStep::new("or cancel the downgrade", Means::Etcdctl("downgrade cancel".into()))
+            .after("finish the downgrade, one member at a time");
         let f = found.add(Severity::Warning, None, line, next);
         f.past_statement = format!("a downgrade to {target} was in progress").into();
         f.key.subject = Some("downgrade".into());

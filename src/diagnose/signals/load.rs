@@ -60,7 +60,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "clients write {}",
         past_text: "clients wrote {}",
         meaning: "Each member receives and stores every write.",
-        next: &[FixedStep::advice("see who writes, and slow that client down")],
+        next: &[FixedStep::advice("see the top writers, and throttle that client")],
         ..WRITE_LOAD
     },
     Signal {
@@ -74,7 +74,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         past_text: "clients read {}",
         meaning: "Large responses cost CPU, memory and network.",
         next: &[FixedStep::advice(
-            "unless a backup runs, make the clients read less: in pages, or less often",
+            "unless a backup runs, make the clients paginate their reads, or read less often",
         )],
         pane: Pane::Clients(ClientOrder::Reads),
         ..ROW
@@ -88,7 +88,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "clients send {} per request",
         past_text: "clients sent {} per request",
         meaning: "Other requests wait behind a large write, and its old values fill the db.",
-        next: &[FixedStep::advice("see who writes, and slow that client down")],
+        next: &[FixedStep::advice("see the top writers, and throttle that client")],
         ..WRITE_LOAD
     },
     Signal {
@@ -103,11 +103,12 @@ pub(super) static SIGNALS: &[Signal] = &[
         past_text: "the cluster committed writes at {}",
         can_delay: false,
         meaning: "The new revisions. A Kubernetes node makes one in 10 s. A high rate can be a client in a loop.",
-        next: &[FixedStep::advice("see who writes")],
+        next: &[FixedStep::advice("see the top writers")],
         ..WRITE_LOAD
     },
     Signal {
         name: "all_calls",
+        label: Some("gRPC calls"),
         layer: Layer::Load,
         unit: Unit::PerSecond,
         source: "grpc_server_handled_total",
@@ -141,11 +142,12 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "unsent_events",
+        label: Some("pending watch events"),
         layer: Layer::Load,
         source: "etcd_debugging_mvcc_pending_events_total",
         measure: Gauge(|s| s.pending_events.map(float)),
         compare_from: Some(10_000.0),
-        text: "{} events wait to be sent",
+        text: "{} watch events are pending",
         meaning: "Events wait in memory until their client reads them.",
         next: SLOW_READER,
         pane: Pane::Clients(ClientOrder::Unsent),
@@ -210,6 +212,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "stream_limit",
+        label: Some("streams / limit"),
         layer: Layer::Load,
         unit: Unit::Share,
         source: "grpc_server_started_total, --max-concurrent-streams",
@@ -266,6 +269,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "term",
+        label: Some("Raft term"),
         layer: Layer::Raft,
         source: "Status",
         measure: Poll(|m| Some(float(m.status.as_ref()?.raft_term.0)).filter(|term| *term > 0.0)),
@@ -293,9 +297,9 @@ pub(super) static SIGNALS: &[Signal] = &[
         measure: Events(|s, _| s.received_snapshots.or(Some(0)), 1.0),
         has_separate_events: true,
         limits: Limits::warning(1.0, 4.0),
-        text: "etcd has needed the whole db of the leader {}",
-        past_text: "etcd needed the whole db of the leader {}",
-        meaning: "The leader sends its whole db if a member is too far behind.",
+        text: "etcd has needed a snapshot from the leader {}",
+        past_text: "etcd needed a snapshot from the leader {}",
+        meaning: "The leader sends a Raft snapshot, which is its whole db, if a member lags too far.",
         next: &[FixedStep::advice("check its disk, and its link to the leader")],
         ..ROW
     },
@@ -339,13 +343,14 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "slow_reads",
+        label: Some("slow ReadIndex"),
         layer: Layer::Requests,
         unit: Unit::Events,
         source: "etcd_server_slow_read_indexes_total",
         measure: Events(|s, _| s.slow_reads, 20.0),
         limits: Limits::warning(20.0, 100.0),
-        text: "a read has waited for the leader {}",
-        past_text: "a read waited for the leader {}",
+        text: "ReadIndex was slow {}",
+        past_text: "ReadIndex was slow {}",
         meaning: "A linearizable read waits until the leader has confirmed its commit index.",
         cause: Some(Cause::SlowReads),
         ..EFFECT
@@ -378,6 +383,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "call_time",
+        label: Some("gRPC latency"),
         layer: Layer::Requests,
         unit: Unit::Seconds,
         source: "grpc_server_handling_seconds",
@@ -427,13 +433,14 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "failed_probes",
+        label: Some("/health failures"),
         layer: Layer::Requests,
         unit: Unit::Events,
         source: "etcd_server_health_failures",
         measure: Events(|s, _| s.health_failures, 20.0),
         limits: Limits::note(10.0),
-        text: "a request for /health has failed {}",
-        past_text: "a request for /health failed {}",
+        text: "the /health check has failed {}",
+        past_text: "the /health check failed {}",
         meaning: "A liveness probe that fails restarts etcd.",
         can_delay: false,
         ..EFFECT

@@ -58,6 +58,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "running_for",
+        label: Some("uptime"),
         unit: Unit::AgeSeconds,
         source: "process_start_time_seconds",
         measure: Level(|view, m| {
@@ -70,6 +71,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "starts",
+        label: Some("process starts"),
         unit: Unit::Events,
         source: "its log",
         needs_host: true,
@@ -84,13 +86,15 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "file_limit",
+        label: Some("open files / limit"),
         unit: Unit::Share,
         source: "process_open_fds, process_max_fds",
         measure: Gauge(file_use),
         limits: Limits::warning(0.8, 0.8),
-        text: "{} of the files that etcd may open are open",
-        past_text: "{} of the files that etcd could open were open",
-        meaning: "Each client connection needs a file. Without a free one, etcd accepts no connection.",
+        text: "open files are at {} of the limit",
+        past_text: "open files were at {} of the limit",
+        meaning: "Each client connection needs a file descriptor. At the limit (RLIMIT_NOFILE), etcd \
+            accepts no connection.",
         next: &[FixedStep::advice("find the client with many connections, or raise {file_limit}")],
         cause: Some(Cause::TooFewFiles),
         pane: Pane::Clients(ClientOrder::Connections),
@@ -98,16 +102,17 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "cpu_limit",
+        label: Some("CPU throttled"),
         unit: Unit::Share,
         source: "its cgroup",
         needs_host: true,
         measure: Level(|view, m| view.known_host(m)?.cpu_wait.ok()?.throttled),
         limits: Limits::note(0.25),
         stall: Some(0.75),
-        text: "etcd is at its CPU limit {} of the time",
-        past_text: "etcd was at its CPU limit {} of the time",
-        meaning: "The kernel pauses etcd at its CPU limit, which also lengthens the times of its disk and \
-            network.",
+        text: "CPU throttled in {} of the periods",
+        past_text: "CPU was throttled in {} of the periods",
+        meaning: "CFS throttling (nr_throttled in cpu.stat) pauses etcd at its CPU limit. That also raises \
+            its disk and network latencies.",
         next: &[FixedStep::advice("raise or remove the CPU limit of etcd")],
         ..ROW
     },
@@ -125,6 +130,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "fsync_median",
+        label: Some("fsync p50"),
         unit: Unit::Seconds,
         measure: Latency(0.5, |s, _| s.wal_fsync.as_ref()),
         limits: Limits::warning(0.1, 0.1),
@@ -135,11 +141,12 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "slowest_fsync",
+        label: Some("fsync max"),
         unit: Unit::Seconds,
         measure: Latency(1.0, |s, _| s.wal_fsync.as_ref()),
         stall: Some(1.0),
         text: "fsync takes {}",
-        meaning: "etcd counts its calls in buckets, so only a bound is known.",
+        meaning: "The histogram has buckets, so only a bound of the slowest fsync is known.",
         ..WAL_FSYNC
     },
     Signal {
@@ -168,6 +175,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: names::COMMIT,
+        label: Some("backend commit"),
         layer: Layer::Disk,
         unit: Unit::Seconds,
         source: "etcd_disk_backend_commit_duration_seconds",
@@ -175,20 +183,21 @@ pub(super) static SIGNALS: &[Signal] = &[
         is_detailed: true,
         limits: Limits::of_latency(&COMMIT),
         stall: Some(1.0),
-        text: "a commit takes {}",
-        past_text: "a commit took {}",
+        text: "a backend commit takes {}",
+        past_text: "a backend commit took {}",
         meaning: "etcd applies nothing while it writes its changes into the db.",
         next: SLOW_DISK,
         ..ROW
     },
     Signal {
         name: "disk_busy",
+        label: Some("disk utilization"),
         layer: Layer::Disk,
         unit: Unit::Share,
         source: "/sys on its host",
         needs_host: true,
         measure: Level(|view, m| view.data_disk(m)?.busy.ok()),
-        meaning: "The time in which any program has used the disk of the db.",
+        meaning: "The share of time in which the disk of the db was busy with any program (%util of iostat).",
         ..ROW
     },
     Signal {
@@ -216,6 +225,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "inodes",
+        label: Some("inodes used"),
         layer: Layer::Disk,
         unit: Unit::Share,
         source: "statvfs on its host",
@@ -231,6 +241,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "cpu_use",
+        label: Some("CPU / GOMAXPROCS"),
         layer: Layer::Cpu,
         unit: Unit::Share,
         source: "process_cpu_seconds_total, go_sched_gomaxprocs_threads",
@@ -245,6 +256,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "cpu",
+        label: Some("CPU usage"),
         layer: Layer::Cpu,
         unit: Unit::Cores,
         source: "process_cpu_seconds_total",
@@ -260,18 +272,20 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "cpu_steal",
+        label: Some("CPU steal"),
         layer: Layer::Cpu,
         unit: Unit::Share,
         measure: Level(|view, m| view.known_host(m)?.cpu_wait.ok()?.steal),
         limits: Limits::note(0.2),
-        text: "other virtual machines take {} of the CPU",
-        past_text: "other virtual machines took {} of the CPU",
+        text: "CPU steal time is {}",
+        past_text: "CPU steal time was {}",
         meaning: "The hypervisor gives this time to other machines.",
-        next: &[FixedStep::advice("give its virtual machine CPUs that it does not share")],
+        next: &[FixedStep::advice("give its virtual machine dedicated CPUs")],
         ..FROM_PROC
     },
     Signal {
         name: "cpu_wait",
+        label: Some("CPU run queue wait"),
         layer: Layer::Cpu,
         unit: Unit::Share,
         measure: Level(|view, m| view.known_host(m)?.cpu_wait.ok()?.waiting),
@@ -287,15 +301,17 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "memory_limit",
+        label: Some("memory / limit"),
         layer: Layer::Memory,
         unit: Unit::Share,
         source: "/proc and its cgroup",
         needs_host: true,
         measure: Level(memory_use),
         limits: Limits::warning(MAX_MEMORY_SHARE, MAX_MEMORY_SHARE),
-        text: "etcd uses {} of the memory that it can get",
-        past_text: "etcd used {} of the memory that it could get",
-        meaning: "Near the limit, reads wait for the disk. At the limit, the kernel kills etcd.",
+        text: "etcd uses {} of its memory limit",
+        past_text: "etcd used {} of its memory limit",
+        meaning: "The limit is that of its cgroup, or the RAM of the host. Near it, reads miss the page \
+            cache. At the limit, etcd is OOM-killed.",
         next: &[FixedStep::advice("give it more memory, and look for slow watchers and large ranges")],
         ..ROW
     },
@@ -313,6 +329,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "memory",
+        label: Some("resident memory"),
         layer: Layer::Memory,
         unit: Unit::Bytes,
         source: "process_resident_memory_bytes",
@@ -326,14 +343,16 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "extra_memory",
+        label: Some("memory beyond the db"),
         layer: Layer::Memory,
         unit: Unit::Bytes,
         source: "process_resident_memory_bytes, etcd_mvcc_db_total_size_in_bytes",
         measure: Gauge(|s| Some((s.resident_memory?.as_f64() - 3.0 * s.db_size?.as_f64()).max(0.0))),
         limits: Limits::note(1024.0 * MIB),
-        text: "etcd uses {} more memory than its db explains",
-        past_text: "etcd used {} more memory than its db explained",
-        meaning: "The memory beyond three times the db size. The Raft log keeps thousands of writes in \
+        text: "etcd uses {} of memory beyond the db",
+        past_text: "etcd used {} of memory beyond the db",
+        meaning: "The resident memory beyond three times the db size. The Raft log keeps thousands of \
+            writes in \
             memory, also after a defragmentation.",
         next: MORE_MEMORY,
         can_delay: false,
@@ -357,6 +376,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "failed_messages",
+        label: Some("send failures"),
         layer: Layer::Network,
         unit: Unit::PerSecond,
         source: "etcd_network_peer_sent_failures_total",
@@ -382,21 +402,24 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "a round trip to {subject} takes {}",
         past_text: "a round trip to {subject} took {}",
         meaning: "Every write waits for the round trip from the leader to the nearest majority.",
-        next: &[FixedStep::advice("look for delay and packet loss between these members, with ping or mtr")],
+        next: &[FixedStep::advice(
+            "look for latency and packet loss between these members, with ping or mtr",
+        )],
         cause: Some(Cause::SlowNetwork),
         ..ROW
     },
     Signal {
         name: "failed_transfers",
+        label: Some("snapshot failures"),
         layer: Layer::Network,
         unit: Unit::Events,
         source: "etcd_network_snapshot_send_failures, etcd_network_snapshot_receive_failures",
         measure: Events(|s, _| s.failed_transfers.or(Some(0)), 1.0),
         has_separate_events: true,
         limits: Limits::warning(1.0, 4.0),
-        text: "a transfer of the db has failed {}",
-        past_text: "a transfer of the db failed {}",
-        meaning: "A member that is far behind needs the whole db of the leader.",
+        text: "a snapshot transfer has failed {}",
+        past_text: "a snapshot transfer failed {}",
+        meaning: "A member that lags too far gets a Raft snapshot, which is the whole db of the leader.",
         next: &[FixedStep::advice(
             "check the link between the members, and the free disk space of the receiver",
         )],
@@ -405,15 +428,16 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "clock",
+        label: Some("clock skew"),
         layer: Layer::Network,
         unit: Unit::Seconds,
         source: "the Date header of /metrics",
         measure: Level(clock_difference),
         limits: Limits::warning(1.0, 1.0),
-        text: "the clock is off by {bound}",
-        past_text: "the clock was off by {}",
-        meaning: "Each host checks certificates and login tokens with its own clock.",
-        next: &[FixedStep::advice("synchronise the clocks with NTP")],
+        text: "clock skew is {bound}",
+        past_text: "clock skew was {}",
+        meaning: "Each host checks certificates and auth tokens with its own clock.",
+        next: &[FixedStep::advice("synchronize the clocks with NTP")],
         cause: Some(Cause::ClockDrift),
         can_delay: false,
         ..ROW

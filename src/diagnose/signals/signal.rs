@@ -14,8 +14,10 @@ use crate::model::{
 #[derive(Debug)]
 #[allow(clippy::struct_excessive_bools)] // independent columns of a table
 pub struct Signal {
-    /// The name in JSON. Tables show it with spaces.
+    /// The name in JSON.
     pub name: &'static str,
+    /// The name in tables, if `name` with spaces is not the standard term.
+    pub(crate) label: Option<&'static str>,
     pub layer: Layer,
     pub unit: Unit,
     /// A metric, or another place.
@@ -57,6 +59,7 @@ pub struct Signal {
 
 pub(crate) const ROW: Signal = Signal {
     name: "",
+    label: None,
     layer: Layer::Process,
     unit: Unit::Number,
     source: "",
@@ -214,9 +217,9 @@ impl Signal {
         !matches!(self.measure, Measure::Level(_) | Measure::Poll(_) | Measure::Progress(_))
     }
 
-    /// Returns the name with spaces.
+    /// Returns the name in tables.
     pub fn label(&self) -> String {
-        self.name.replace('_', " ")
+        self.label.map_or_else(|| self.name.replace('_', " "), str::to_owned)
     }
 
     /// Returns the label with the quantile of a latency, such as `fsync p99`.

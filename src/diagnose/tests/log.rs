@@ -6,6 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::{describe, findings_after};
+use crate::advice::causes::more_memory_advice;
 use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::{Finding, RuleId, Sources};
 use crate::model::Severity::{Critical, Note, Warning};
@@ -222,7 +223,7 @@ fn loop_of_kills_or_crashes_has_its_cause() {
     let mut killed = runs(&[3_700, 2_500, 1_300, 100], None);
     assert_eq!(judge(killed.clone())[0].next.commands(), ["dmesg"]);
     killed.oom_kills = Some(OomKills { count: 3, last_at: ago(105) });
-    assert!(judge(killed)[0].line().contains(&Cause::OutOfMemory.row().text));
+    assert_eq!(judge(killed)[0].next, more_memory_advice());
     let mut crashed = runs(&[190, 130, 70, 10], Some(Failed));
     crashed.report.last_failure = Some(LogError { known: Some(Cause::DiskFull), quote: "".into() });
     assert!(judge(crashed)[0].line().contains(&Cause::DiskFull.row().text));

@@ -144,7 +144,7 @@ pub(super) fn check_v2(stores: &[MemberStores]) -> UpgradeCheck {
         let line = format!("3.6 would refuse to start with the v2 keys on {labels}");
         let next = NextStep::from("copy the keys that you need to v3, because no snapshot has them").then(
             NextStep::shell(
-                "then delete each",
+                "delete each v2 key",
                 "ETCDCTL_API=2 etcdctl --endpoints=CLIENT_URL rm --recursive KEY",
             ),
         );

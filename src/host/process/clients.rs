@@ -40,7 +40,7 @@ impl ConnectionReader {
         }
         let network = other_network(&self.process);
         let sockets = read_traffic(network.as_deref(), &ports).map_err(|error| match error.kind() {
-            io::ErrorKind::PermissionDenied => "its connections need more rights. Run etcdtop as root",
+            io::ErrorKind::PermissionDenied => "no permission to read its connections. Run etcdtop as root",
             _ => "this kernel does not report the bytes of a connection (tcp_diag)",
         })?;
         let (accepted, mut others): (Vec<_>, Vec<_>) = sockets.into_iter().partition(|s| self.is_accepted(s));

@@ -22,7 +22,7 @@ use crate::model::host::{
 use crate::model::{Bytes, UntrustedText};
 use crate::os::mounts;
 
-const ONE_READING: &str = "needs two readings";
+const ONE_READING: &str = "needs two samples";
 const NO_DEVICE: &str = "no block device";
 /// While no API server is known, the search is repeated at this interval, because it reads all of `/proc`.
 const API_SERVER_INTERVAL: Duration = Duration::from_secs(300);

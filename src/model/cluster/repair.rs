@@ -60,7 +60,7 @@ impl ClusterEvidence {
         } else if self.is_gap() {
             "unknown: no data"
         } else if self.has_surveyed_quorum() {
-            "none reported by the members that serve"
+            "none reported by the healthy members"
         } else if !self.has_responses() {
             "unknown: no member responds"
         } else if self.outage().is_some() {

@@ -246,7 +246,7 @@ impl StatusPoller {
                     // An API server refuses everybody until it has read its roles.
                     EtcdError::Kubectl(KubectlError::Forbidden(_)) if !self.response_time.is_zero() => {
                         KubectlError::ApiServer(
-                            "refuses your user now: it is starting, or you have lost a right",
+                            "refuses your user now: it is starting, or the user has lost a permission",
                         )
                         .into()
                     }

@@ -188,7 +188,7 @@ impl PodFollower {
 
 const fn reason(error: &KubectlError) -> &'static str {
     match error {
-        KubectlError::Forbidden(_) => "it needs the right to get pods/log",
+        KubectlError::Forbidden(_) => "it needs the RBAC permission to get pods/log",
         _ => "kubectl has not returned it",
     }
 }

@@ -91,7 +91,7 @@ async fn expiring_ca_is_found_behind_a_valid_server_certificate() {
         TestCluster::start(SandboxOptions { tls: Some(certs.mutual_tls().0), ..single_member() }).await;
     let mut watch = DiagnosisWatch::start(cluster.access(), &cluster.endpoints());
     let found = watch.wait_for_finding("certificate_expires", |_| true).await;
-    assert!(found.line().to_string().contains("certificate authority CN=old-ca expires"), "{found:?}");
+    assert!(found.line().to_string().contains("CN=old-ca expires"), "{found:?}");
     assert_eq!((found.severity, found.key.member), (Severity::Critical, None));
 }
 

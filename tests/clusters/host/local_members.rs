@@ -97,7 +97,7 @@ async fn check_full_disk(version: &str) {
     let host = view.known_host(&view.members[0]).unwrap();
     let rows = [host.disk_rows(), host.setting_rows()].concat();
     for (label, value) in
-        [("disk kind", "tmpfs, memory"), ("quota flag", "16 MiB"), ("auto-compaction", "keeps 72h")]
+        [("disk type", "tmpfs, memory"), ("quota flag", "16 MiB"), ("auto-compaction", "keeps 72h")]
     {
         assert!(rows.contains(&(label, value.into())), "{rows:?}");
     }

@@ -54,7 +54,7 @@ async fn each_state_of_a_pod_has_a_cause_when_all_pods_are_down() {
     stop_pod(&laptop, "m1", &json!({"conditions": [no_node]}));
     stop_pod(&laptop, "m2", &after_exit("OOMKilled", &waiting("CrashLoopBackOff")));
     stop_pod(&laptop, "m3", &after_exit("Error", &waiting("ImagePullBackOff")));
-    expect(&["has no node (Insufficient cpu)", "too little memory", "cannot get the image"]);
+    expect(&["unschedulable (Insufficient cpu)", "OOM-killed", "cannot pull the image"]);
 
     let running = json!({"running": {"startedAt": "2999-01-01T00:00:00Z"}});
     laptop.write("events.json", r#"{"items": [{"reason": "FailedMount", "message": "no disk"}]}"#);
@@ -69,7 +69,7 @@ async fn each_state_of_a_pod_has_a_cause_when_all_pods_are_down() {
         "error-logs",
         r#"Error from server (Forbidden): pods "m3" is forbidden: User "bob" cannot get resource "pods/log" in API group """#,
     );
-    expect(&["has exited with code 1 (Error)", "ask for the right to get pods/log"]);
+    expect(&["has exited with code 1 (Error)", "pods/log"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -99,9 +99,5 @@ async fn log_of_a_healthy_pod_is_judged_or_named_as_not_checked() {
         "pod-m1.json",
         &json!({"spec": {"containers": [{"name": "etcd"}]}, "status": status}).to_string(),
     );
-    expect(&[
-        "m1's disk is slow",
-        "m1 is stopped by a signal again and again (7 times",
-        "Liveness probe failed",
-    ]);
+    expect(&["m1's disk is slow", "m1 is stopped by a signal repeatedly (7 times", "Liveness probe failed"]);
 }

@@ -102,7 +102,7 @@ async fn fleet_and_replay_give_each_cluster_its_verdict() {
         ("full", "read_only", "puts fail"),
         ("one-down", "degraded", ".2:2381 is unreachable: Prometheus cannot scrape it; tolerates 0 failures"),
         ("one-gone", "degraded", "a3 is unreachable: Prometheus has no samples of it; tolerates 0 failures"),
-        ("nearly-full", "warning", "88% of its quota"),
+        ("nearly-full", "warning", "88% of quota"),
         ("scrape-fails", "warning", "Prometheus has no metrics of"),
         ("vanished", "connecting", "no current samples"),
         ("fine", "healthy", ""),

@@ -19,7 +19,7 @@ fn force_new_cluster_is_named_before_a_start_and_its_loss_after_it() {
     m1.run("systemctl stop etcd");
     wait_until_healthy(&cluster.hosts[1..]);
     put_keys(m2, "key-new", 2);
-    diagnose(m1).expect("m1 was stopped", "remove --force-new-cluster from its settings; start it");
+    diagnose(m1).expect("m1 was stopped", "remove --force-new-cluster from its settings; start etcd");
 
     run_on(&cluster.hosts[1..], "systemctl stop etcd");
     m1.run("systemctl start etcd");

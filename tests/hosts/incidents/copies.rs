@@ -43,13 +43,13 @@ fn cluster_with_old_images(change: &str) -> EtcdHosts {
 }
 
 fn follow_copy_and_start(m1: &Host) {
-    let found = diagnose(m1).expect("m1 was stopped", "start it");
+    let found = diagnose(m1).expect("m1 was stopped", "start etcd");
     assert!(found.next.starts_with("copy its data: it was not compared"), "{}", found.next);
     let replace = m1.try_run("etcdtop member replace m1 --dry-run");
     assert!(replace.code != Some(0) || replace.out.contains(&found.command_of("copy its data")), "{replace}");
     m1.run(&found.command_of("copy its data"));
-    assert!(diagnose(m1).next.starts_with("start it"));
-    m1.run(&found.command_of("start it"));
+    assert!(diagnose(m1).next.starts_with("start etcd"));
+    m1.run(&found.command_of("start etcd"));
     assert_eq!(m1.run("stat -c %a /var/lib/etcd-copy.*"), "700");
     let status = m1.try_run("etcdutl snapshot status /var/lib/etcd-copy.*/member/snap/db -w json").json();
     assert_eq!(status["totalKey"], 10);
@@ -153,7 +153,7 @@ fn disk_that_was_mounted_by_hand_is_looked_for_first() {
     m1.run("systemctl stop etcd");
     expect_yes_is_not_enough(m1, &file, "may be newer");
     m1.run("mount --bind /disk /var/lib/etcd");
-    m1.run(&diagnose(m1).expect("m1 was stopped", "").command_of("start it"));
+    m1.run(&diagnose(m1).expect("m1 was stopped", "").command_of("start etcd"));
     expect_keys(hosts, 10);
     expect_no_problem(m1);
 }

@@ -149,7 +149,7 @@ fn quorum_is_recovered_from_the_last_member_and_the_others_join_again() {
     m3.try_run("etcdtop recover quorum --yes").expect_code(3);
     // The result cannot be printed, so the run ends after it has replaced the data, and before it is finished.
     assert_ne!(m3.try_run("etcdtop recover quorum --confirm m3 >/dev/full").code, Some(0));
-    let found = diagnose(m3).expect("its restore was interrupted", "resume it");
+    let found = diagnose(m3).expect("its restore was interrupted", "resume the restore");
     let result = m3.run(&format!("{} --confirm m3; systemctl start etcd", found.command));
     assert_eq!(m3.run("grep -c '\"started\"' /var/lib/etcd/restore-*/journal"), "2");
     assert_eq!(

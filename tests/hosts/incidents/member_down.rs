@@ -14,14 +14,14 @@ const HOST_ERRORS: [[&str; 5]; 15] = [
     [
         "etcd#4637",
         "chown -R root: /var/lib/etcd/member",
-        "may not use one of its files. Its log says: ",
+        "permission for one of its files. Its log says: ",
         "chown -R",
         "chown -R etcd: /var/lib/etcd/member",
     ],
     [
         "etcd does not see a WAL that it may not read",
         "chown -R root: /var/lib/etcd/member/wal",
-        "its user etcd may not use /var/lib/etcd/member/wal (owner root",
+        "its user etcd has no permission for /var/lib/etcd/member/wal (owner root",
         "chown -R etcd: /var/lib/etcd/member/wal",
         "chown -R etcd: /var/lib/etcd/member/wal",
     ],
@@ -72,14 +72,14 @@ const HOST_ERRORS: [[&str; 5]; 15] = [
     [
         "a file system with errors",
         "mount --bind -o ro /var/lib/etcd /var/lib/etcd",
-        "its disk fails or is read-only",
+        "its disk has I/O errors or is read-only",
         "repair the disk or its mount",
         "umount --lazy /var/lib/etcd",
     ],
     [
         "a low LimitNOFILE",
         "echo 'ulimit -n 100' >>/etc/default/etcd",
-        "it may open too few files",
+        "its limit of open files",
         "raise LimitNOFILE",
         "sed -i '$d' /etc/default/etcd",
     ],
@@ -87,7 +87,7 @@ const HOST_ERRORS: [[&str; 5]; 15] = [
         "a quota with a unit",
         "echo DAEMON_ARGS=--quota-backend-bytes=8G >>/etc/default/etcd",
         "one of its settings is not valid",
-        "correct that setting",
+        "correct the setting",
         "sed -i '$d' /etc/default/etcd",
     ],
     [
@@ -167,7 +167,7 @@ fn running_member_that_cannot_join_has_its_cause_named() {
     cluster.authority.issue_until(m3, "/etc/etcd/peer", 2020);
     restart_after(m3, "chown etcd: /etc/etcd/peer.key");
     wait_for_log(m3, "remote error: tls");
-    diagnose(m3).expect("/etc/etcd/peer.crt expired on 2020-01-01", "renew it");
+    diagnose(m3).expect("/etc/etcd/peer.crt expired on 2020-01-01", "renew the certificate");
     cluster.authority.issue(m3, "/etc/etcd/peer");
     expect_keys(&cluster.hosts, 0);
 }

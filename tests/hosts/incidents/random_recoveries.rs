@@ -18,7 +18,7 @@ use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
 use crate::host::Host;
 use crate::wait_for_within;
 
-const START: &str = "start it (systemctl start etcd)";
+const START: &str = "start etcd (systemctl start etcd)";
 const STEPS: usize = 6;
 const MAX_REPAIRS: usize = 12;
 /// A sequence mostly waits for timeouts.

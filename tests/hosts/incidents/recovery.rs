@@ -67,7 +67,7 @@ fn stopped_pods_are_started_again_when_the_quorum_returns() {
             "exec 9</var/lib/etcd/member/snap/db; flock 9; {RECOVER_M1} >/dev/null 2>&1 9<&- &
              while [ -e /etc/kubernetes/manifests/etcd.yaml ]; do kill -0 $!; sleep 0.1; done; kill -9 $!"
         ));
-        diagnose(m1).expect("its restore was interrupted", "resume it");
+        diagnose(m1).expect("its restore was interrupted", "resume the restore");
         start_others(&cluster);
     };
 
@@ -281,14 +281,14 @@ fn removed_member_is_disabled_and_not_recovered() {
     let [m1, m2, _] = &cluster.hosts;
     wait_for("the removal", || m2.try_run("etcdtop member remove m1 --confirm m1").into_result());
     wait_for_crash_loop(m1);
-    diagnose(m1).expect("removed from the cluster", "disable it");
+    diagnose(m1).expect("removed from the cluster", "disable the etcd service");
     m1.run("systemctl stop etcd");
     for name in ["m1", "m2"] {
-        expect_refusal(m1, &format!("etcdtop recover quorum --confirm {name}"), "Disable it");
+        expect_refusal(m1, &format!("etcdtop recover quorum --confirm {name}"), "Disable the etcd service");
     }
     m2.run("systemctl stop etcd");
-    diagnose(m1).expect("removed from the cluster", "disable it");
-    expect_refusal(m1, RECOVER_M1, "Disable it");
+    diagnose(m1).expect("removed from the cluster", "disable the etcd service");
+    expect_refusal(m1, RECOVER_M1, "Disable the etcd service");
 }
 
 #[test]
@@ -318,7 +318,7 @@ fn member_whose_db_lacks_its_removal_is_not_recovered() {
     wait_for_crash_loop(m1);
     m1.run("systemctl stop etcd");
     m2.run("systemctl stop etcd");
-    expect_refusal(m1, RECOVER_M1, "Disable it");
+    expect_refusal(m1, RECOVER_M1, "Disable the etcd service");
 }
 
 #[test]
@@ -354,7 +354,7 @@ fn hidden_data_and_old_errors_need_no_restore() {
         "/var/log/etcd.log",
         r#"{"level":"fatal","ts":"2026-01-02T03:04:05.1Z","msg":"walpb: crc mismatch"}"#,
     );
-    diagnose(m1).expect("may no longer apply: walpb: crc mismatch", "start it");
+    diagnose(m1).expect("may no longer apply: walpb: crc mismatch", "start etcd");
 }
 
 #[test]

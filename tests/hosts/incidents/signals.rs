@@ -107,6 +107,6 @@ fn logins_before_each_write_are_the_busiest_calls() {
         "--for 3s --explain --user root:secret",
         &["calls Auth/Authenticate", "calls KV/Put"],
     );
-    assert!(text.lines().any(|line| line.starts_with("cpu use ") && line.contains('%')), "{text}");
+    assert!(text.lines().any(|line| line.starts_with("CPU / GOMAXPROCS ") && line.contains('%')), "{text}");
     stop_client(m1);
 }

@@ -45,7 +45,7 @@ fn quorum_with_old_disk_images_is_named_at_any_revision() {
     wait_until_healthy(others);
     m2.run(&etcdctl(m2, "del key8"));
     m2.run(&etcdctl(m2, "compact 18"));
-    diagnose(m1).expect("m1 was stopped", "start it");
+    diagnose(m1).expect("m1 was stopped", "start etcd");
 
     run_on(others, &format!("systemctl stop etcd; {WIPE}; mv image /var/lib/etcd/member"));
     run_on(others, "systemctl start etcd");
@@ -129,7 +129,7 @@ fn wrong_data_directory_on_one_host_or_on_all_is_set_back() {
     let plan = m1.run("etcdtop member replace m1 --dry-run 2>&1");
     assert!(plan.contains("m1 has valid files") && !plan.contains("/etc/kubernetes/manifests"), "{plan}");
     m1.run(&format!("systemctl stop etcd; {UNDO_SETTING}"));
-    diagnose(m1).expect("may no longer apply: member", "start it");
+    diagnose(m1).expect("may no longer apply: member", "start etcd");
 
     run_on(&cluster.hosts, &format!("systemctl stop etcd; {OTHER_DIRECTORY}"));
     run_on(&cluster.hosts, "systemctl start etcd");
@@ -138,7 +138,7 @@ fn wrong_data_directory_on_one_host_or_on_all_is_set_back() {
         diagnose(host).expect("", "--data-dir to /var/lib/etcd");
         host.run(&format!("systemctl stop etcd; {UNDO_SETTING}"));
         // m1 has its data again, and must wait until no empty member runs.
-        diagnose(m1).expect("", if host.name == "m3" { "start it" } else { "choose the data to keep" });
+        diagnose(m1).expect("", if host.name == "m3" { "start etcd" } else { "choose the data to keep" });
     }
     run_on(&cluster.hosts, "systemctl start etcd");
     expect_keys(&cluster.hosts, 5);
@@ -174,7 +174,7 @@ fn static_pod_is_still_found_after_the_advised_stop() {
     let found =
         diagnose(m1).expect("m1 was stopped", "mv /etc/kubernetes/etcd.yaml /etc/kubernetes/manifests/");
     let result = m1.run(&format!("{} --confirm m1", found.find("gone for good").command));
-    assert!(result.contains("start it (mv /etc/kubernetes/etcd.yaml "), "{result}");
+    assert!(result.contains("start etcd (mv /etc/kubernetes/etcd.yaml "), "{result}");
     // With a manifest in place, the other file is only an old copy.
     m1.write("/etc/kubernetes/manifests/etcd.yaml", "[");
     assert!(!m1.try_run("etcdtop diagnose --for 0s").out.contains("mv /etc/kubernetes/etcd.yaml"));

@@ -25,7 +25,7 @@ fn unit_with_another_name_has_a_variable_and_its_drop_in_has_the_flag() {
     host.try_run("ETCD_NAME=a etcd --name m1 2>&1 | sed 's/^/etcd[7]: /' >/root/etcd-member.journal");
     expect_report(
         host,
-        &["both a flag and a variable", "ETCD_NAME", "20.conf", "etcd-member.service: no"],
+        &["both a flag and an environment variable", "ETCD_NAME", "20.conf", "etcd-member.service: no"],
         &[],
     );
 }

@@ -70,7 +70,7 @@ fn stopped_member_on_http_degrades_the_cluster_and_gives_no_plan_an_endpoint() {
     m1.try_run("etcdtop status").expect_code(0).expect_text("DEGRADED");
     let terminal = HostTerminal::start(m1, "etcdtop");
     terminal.wait("DEGRADED");
-    terminal.wait("none reported by the members that serve");
+    terminal.wait("none reported by the healthy members");
     terminal.type_text("3");
     terminal.wait("run etcdtop on the other hosts");
     for command in ["snapshot save /root/", "compact --keep 0 --yes", "member list"] {
@@ -206,8 +206,9 @@ fn starts_that_fail_are_counted() {
     let m1 = &cluster.hosts[0];
     m1.run("systemctl stop etcd; : >/var/log/etcd.log; chown root /var/lib/etcd; systemctl start etcd");
     wait_for_text(m1, "cat /var/log/etcd.log", "permission denied");
-    let out = wait_for_text(m1, "etcdtop diagnose --for 0s --explain | grep '^starts, 1 h'", "starts");
-    assert!(out.split_whitespace().nth(3).unwrap().parse::<u32>().unwrap() > 0, "{out}");
+    let out =
+        wait_for_text(m1, "etcdtop diagnose --for 0s --explain | grep '^process starts, 1 h'", "starts");
+    assert!(out.split_whitespace().nth(4).unwrap().parse::<u32>().unwrap() > 0, "{out}");
 }
 
 #[test]
@@ -236,7 +237,7 @@ fn expect_expired_authority(count: usize) {
     if count > 1 {
         wait_for_text(m1, "grep -m 50 -c 'peer endpoint.*bad certificate' /var/log/etcd.log", "50");
     }
-    let cause = "UNREACHABLE: the certificate authority CN=etcd-ca expired on 2020-01-01";
+    let cause = "UNREACHABLE: the CA certificate CN=etcd-ca expired on 2020-01-01";
     let out = wait_for_text(m1, "etcdtop diagnose --for 0s --explain", cause);
     assert_eq!(out.matches("\ncritical").count(), 1, "{out}");
     expect_none_of(&out, &["the client certificate has expired"]);

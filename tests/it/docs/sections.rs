@@ -61,13 +61,14 @@ pub fn signals() -> String {
     let mut out = String::new();
     for (layer, signals) in &all_signals().chunk_by(|signal| signal.layer) {
         out += &format!(
-            "\n## {layer:?}\n\n| signal | meaning | worse if | limits | source |\n|---|---|---|---|---|\n"
+            "\n## {layer:?}\n\n| signal | on screen | meaning | worse if | limits | source |\n|---|---|---|---|---|---|\n"
         )
         .replace("Cpu", "CPU");
         for signal in signals {
             out += &format!(
-                "| `{}` | {} | {} | {} | {} |\n",
+                "| `{}` | {} | {} | {} | {} | {} |\n",
                 signal.name,
+                signal.label(),
                 signal.meaning,
                 match signal.direction {
                     Direction::HigherIsWorse => "higher",

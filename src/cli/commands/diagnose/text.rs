@@ -43,7 +43,7 @@ pub(super) fn format_findings(
             && !f.is_problem()
             && matches!(evidence.outage(), Some(Outage::QuorumLost { .. }));
         if is_last_resort && !explain && output_width().is_some() {
-            let show = NextStep::etcdtop("only then, see the steps", "diagnose --explain");
+            let show = NextStep::etcdtop("only in that case, see the steps", "diagnose --explain");
             out += &format_steps(evidence, &show, keys);
             continue;
         }
@@ -190,7 +190,7 @@ pub(super) fn format_recent(events: &[RecentEvent], explain: bool) -> String {
     for event in events {
         let repeats = match event.count {
             1 if event.first_at.as_second() == event.at.as_second() => String::new(),
-            1 => format!(" (between {} and this time)", event.first_at.strftime("%T")),
+            1 => format!(" (since {})", event.first_at.strftime("%T")),
             count => format!(" ({count} times since {})", event.first_at.strftime("%T")),
         };
         let time = event.at.strftime("%T").to_string();

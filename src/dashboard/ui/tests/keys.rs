@@ -310,7 +310,7 @@ fn high_write_rate_leads_to_the_screen_without_a_watch() {
         assert_eq!(found == [("unusual_signal", "the cluster commits writes at 400/s".to_owned())], is_found);
         press(&mut s, "e");
         let screen = text(&mut s, 120, 40);
-        assert_eq!(screen.contains("press 3: see who writes"), is_found, "{screen}");
+        assert_eq!(screen.contains("press 3: see the top writers"), is_found, "{screen}");
     }
 }
 

@@ -246,7 +246,7 @@ fn warning_is_explained_beside_an_operation() {
         send(&mut s, RecordingEntry::View(Arc::new(view)));
         let shown = text(&mut s, 80, 24);
         assert!(shown.contains("WARNING") && shown.contains("reclaimed"), "{shown}");
-        assert_eq!(shown.matches("% of its quota").count(), 1, "{shown}");
+        assert_eq!(shown.matches("% of quota").count(), 1, "{shown}");
         assert!(shown.contains("FINDINGS"), "{shown}");
     }
 }

@@ -45,7 +45,7 @@ fn no_backup(input: &Evidence<'_>, found: &mut FindingCollector) {
         LatestSnapshot::Taken { verified: false, .. } => {
             let verify =
                 Action::VerifySnapshot(input.sources.backup_file.map(|file| file.display().to_string()));
-            let next = NextStep::with_action("verify it", verify);
+            let next = NextStep::with_action("verify the snapshot", verify);
             (format!("the last known snapshot is not verified{place}"), next)
         }
         LatestSnapshot::Unknown | LatestSnapshot::Taken { .. } | LatestSnapshot::OfOtherTool { .. } => return,
@@ -77,7 +77,7 @@ fn never_restored(input: &Evidence<'_>, found: &mut FindingCollector) {
     };
     let file = input.sources.backup_file.map(|file| format!(" {}", quoted_path(file)));
     let drill = Means::Offline(format!("snapshot drill{}", file.unwrap_or_default()));
-    let f = found.add(Severity::Note, None, line, NextStep::new("test one", drill));
+    let f = found.add(Severity::Note, None, line, NextStep::new("run a restore drill", drill));
     f.measurement = drill_age.map(|age| measure_age(age, MAX_DRILL_AGE));
     f.key.subject = Some("drill".into());
 }

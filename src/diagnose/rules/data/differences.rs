@@ -39,7 +39,7 @@ fn members_disagree(input: &Evidence<'_>, found: &mut FindingCollector) {
                 let first =
                     input.view.member(*member).map(|m| input.view.cause_advice(m)).unwrap_or_default();
                 let next = first
-                    .then("continue only if it runs as a cluster of its own")
+                    .then("continue only if this member runs as a separate cluster")
                     .then(advise_on_two_clusters())
                     .with_copies(list_members(input.view));
                 let f = found.add(Severity::Critical, Some(*member), line, next);
@@ -73,7 +73,7 @@ fn data_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
 
     for answer in &check.answers {
         let result = match (answer.hash, answer.compact_revision, &answer.problem) {
-            (Some(hash), Some(revision), _) => format!("hash {hash:08x}, compacted up to {}", revision.0),
+            (Some(hash), Some(revision), _) => format!("hash {hash:08x}, compact revision {}", revision.0),
             (_, _, Some(problem)) => problem.clone(),
             _ => "no response".to_owned(),
         };

@@ -140,7 +140,7 @@ fn advise_on_keys(
     };
     NextStep::from("check its keys")
         .then(format!("if keys are missing, look for them {place}"))
-        .then(NextStep::etcdtop("if not, accept the change", "diagnose --accept-change"))
+        .then(NextStep::etcdtop("if no key is missing, accept the change", "diagnose --accept-change"))
 }
 
 fn data_deleted(input: &Evidence<'_>, found: &mut FindingCollector) {

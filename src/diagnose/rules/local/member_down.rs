@@ -239,12 +239,12 @@ fn advise_on_lost_data(input: &Evidence<'_>, etcd: &LocalEtcd) -> NextStep {
     if let Some(previous) = etcd.data.as_ref().and_then(|data| data.previous_db) {
         let (data_dir, installation) = (etcd.data_dir.clone(), etcd.installation.clone());
         let revert = advise_revert(&OwnSetup { data_dir, installation, ..OwnSetup::default() }, previous);
-        return replace.then("continue only if they have none").then(revert);
+        return replace.then("continue only if the other members have no quorum").then(revert);
     }
     let path = etcd.data_dir.as_deref().map(quoted_path);
     let command = format!("recover quorum --dry-run --data-dir={}", path.as_deref().unwrap_or("DIR"));
     NextStep::offline("keep its data, and compare it with the other copies beside it", command)
-        .after(replace.then(stop.after("continue only if they have none")))
+        .after(replace.then(stop.after("continue only if the other members have no quorum")))
 }
 
 fn interruption(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
@@ -273,7 +273,7 @@ fn interruption(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
             Some(LocalCause::new(sentence!("{text}, and {}", objection.reason), objection.next))
         }
         (Some(arguments), None) => {
-            Some(LocalCause::new(text, NextStep::offline("resume it", arguments.to_string())))
+            Some(LocalCause::new(text, NextStep::offline("resume the restore", arguments.to_string())))
         }
     }
 }
@@ -359,7 +359,7 @@ fn oom_kill(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
     let last_at = etcd.oom_kills?.last_at;
     let log = etcd.log.as_ref().filter(|log| !log.is_stopped)?;
     let ago = age(time_between(last_at, input.view.at));
-    let text = format!("was killed {ago} ago, because it has too little memory");
+    let text = format!("was OOM-killed {ago} ago");
     (time_between(last_at, log.last_line_at?) < MAX_RESTART_DELAY)
         .then(|| LocalCause::new(text, more_memory_advice()))
 }
@@ -384,7 +384,7 @@ fn from_log(input: &Evidence<'_>, etcd: &LocalEtcd, state: &str, error: &LogErro
                 "if you still need it, add it again",
                 Means::Offline("member add --help".into()),
             )
-            .after("keep it stopped"),
+            .after("keep etcd stopped"),
         _ if known.row().remedy.needs_new_data() => advise_on_lost_data(input, etcd),
         (None, Some(restore)) if !restore.other_members.is_empty() => {
             format!("this member is restored: restore the others too, with --restore-id={}", restore.id)

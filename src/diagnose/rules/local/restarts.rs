@@ -22,7 +22,7 @@ pub const RULES: &[Rule] = &[Rule {
     id: RuleId::RestartLoop,
     meaning: "The member looks healthy between the stops, but its clients lose their connections each \
         time. The finding ends when etcd has run three times as long as before.",
-    past: Past::OfMembers("restarted again and again"),
+    past: Past::OfMembers("restarted repeatedly"),
     pane: Pane::Log,
     find: restart_loops,
     layer: Some(Layer::Process),
@@ -200,27 +200,27 @@ impl JudgedLog<'_> {
         let find_stopper = installation.steps(installation.row().find_stopper, &[]);
         let failure = self.report.last_failure.as_ref().and_then(|error| error.known);
         match (last.end, failure.filter(|cause| *cause != Cause::Internal)) {
-            (Some(RunEnd::Failed), Some(cause)) => self.explain_cause(cause),
+            (Some(RunEnd::Failed), Some(cause)) => {
+                (format!("exits repeatedly: {}", cause.row().text), self.advise(cause))
+            }
             (Some(RunEnd::Failed), None) => (
-                "crashes again and again".into(),
+                "crashes repeatedly".into(),
                 installation.log_advice().only_if("because etcdtop does not know the error"),
             ),
             (Some(RunEnd::Killed), _) if self.is_out_of_memory(last) => {
-                self.explain_cause(Cause::OutOfMemory)
+                let limit = self.member.and_then(|m| self.input.view.known_host(m)?.memory_limit.ok()?);
+                let limit = limit.map(|limit| format!(" at its memory limit of {limit}")).unwrap_or_default();
+                (format!("is OOM-killed{limit}"), self.advise(Cause::OutOfMemory))
             }
-            _ if !last.is_ready => ("is stopped again and again before it is ready".into(), find_stopper),
+            _ if !last.is_ready => ("is stopped repeatedly before it is ready".into(), find_stopper),
             (Some(RunEnd::Killed), _) => (
-                "is killed again and again".into(),
+                "is killed repeatedly".into(),
                 NextStep::shell("look for the OOM killer", "dmesg")
-                    .then("continue only if it has not killed etcd")
+                    .then("continue only if etcd was not OOM-killed")
                     .then(find_stopper),
             ),
-            _ => ("is stopped by a signal again and again".into(), find_stopper),
+            _ => ("is stopped by a signal repeatedly".into(), find_stopper),
         }
-    }
-
-    fn explain_cause(&self, cause: Cause) -> (String, NextStep) {
-        (format!("ends again and again: {}", cause.row().text), self.advise(cause))
     }
 }
 

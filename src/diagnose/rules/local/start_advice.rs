@@ -25,7 +25,7 @@ pub fn describe_denied_file(etcd: &LocalEtcd, error: Option<&LogError>) -> Optio
         None | Some(Cause::SuspectData) => error.quote.raw().contains(path.raw().trim_matches('\'')),
         Some(_) => false,
     });
-    let text = format!("its user {user} may not use {path} (owner {owner}, mode {mode:o})");
+    let text = format!("its user {user} has no permission for {path} (owner {owner}, mode {mode:o})");
     is_cause.then(|| (text, file.advice().then(etcd.installation.start_advice())))
 }
 

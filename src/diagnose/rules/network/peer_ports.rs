@@ -87,7 +87,10 @@ fn wrong_certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
     let (problem, next) = match (probe.certificate, file) {
         (Some(CertificateState::Expired(at)), _) => (
             format!("expired on {}", at.strftime("%F")),
-            file.map_or_else(|| "renew it".into(), |file| installation.file_renewal_advice(file)),
+            file.map_or_else(
+                || "renew the certificate".into(),
+                |file| installation.file_renewal_advice(file),
+            ),
         ),
         (_, Some(file)) => {
             (format!("lacks its address {host}"), installation.peer_certificate_advice(file, &host))

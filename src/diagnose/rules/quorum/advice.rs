@@ -55,7 +55,7 @@ pub fn advise_on_member(
             critical(HUNG_IN_OPERATION)
         }
         MemberState::Hung if is_elsewhere => {
-            let read_kernel_log = NextStep::shell("read the log of the kernel", "dmesg");
+            let read_kernel_log = NextStep::shell("read the kernel log", "dmesg");
             critical(installation.diagnose_advice(&host).then(read_kernel_log).on(&host).then(if_hung))
         }
         MemberState::Hung if m.may_wait_for_peers() && !input.view.peer_links.is_empty() => {

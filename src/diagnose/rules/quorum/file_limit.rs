@@ -63,7 +63,7 @@ impl<'a> FileShortage<'a> {
         let limit = evidence.installation().row().file_limit;
         let mut next = NextStep::shell("find the client with many connections, and stop it", "ss -tnp")
             .on(sentence!("the host of {}", full[0]))
-            .then(format!("if it needs them all, raise {limit}"));
+            .then(format!("if the client needs its connections, raise {limit}"));
         if !unmeasured.is_empty() {
             next = next.then(sentence!("check the open files of {} too", &unmeasured));
         }

@@ -64,7 +64,7 @@ fn learners(input: &Evidence<'_>, found: &mut FindingCollector) {
             Some(lag) if lag > 0 => sentence!("{} is a learner with a lag of {lag} entries", m),
             _ => sentence!("{} is a learner and has no vote", m),
         };
-        let promote = NextStep::new("promote it when it is in sync", member_command("promote", m));
+        let promote = NextStep::new("promote the learner when it is in sync", member_command("promote", m));
         let mut next = match input.view.outage() {
             Some(_) => "repair the voters first: promoting it needs a quorum".into(),
             None => input.view.installation().learner_advice::<NextStep>(promote),

@@ -62,7 +62,7 @@ pub const RULES: &[Rule] = &[
         id: RuleId::MemberNotServing,
         meaning: "An unhealthy voter still counts for the quorum. The cluster works only while a majority \
             of the voters is healthy.",
-        past: Past::OfMembers("did not serve"),
+        past: Past::OfMembers("did not respond or had no leader"),
         pane: Pane::Log,
         find: unhealthy_members,
         // The member may have hung in one episode, and crashed in another.
@@ -157,7 +157,7 @@ fn advise_on_unreachable(evidence: &ClusterEvidence, failing: &[&MemberView]) ->
         if failing.iter().any(|m| m.may_wait_for_peers()) {
             return read_log.after(advise_on_waiting(evidence));
         }
-        read_log.after("check the disk: etcd runs and has stopped responding, as with a disk that hangs")
+        read_log.after("check the disk: etcd runs and does not respond, as with hung I/O")
     } else if failing.iter().all(|m| matches!(m.state, Refused | Hung | Starting | Restarting)) {
         "first repair the members that refuse connections: the others may wait for a quorum".into()
     } else if failing.iter().all(|m| m.state == Failing) {
@@ -211,8 +211,11 @@ fn check_cut_off_first(view: &ClusterView, line: String, next: NextStep) -> (Str
     let Some(cut_off) = view.describe_cut_off() else { return (line, next) };
     let check = NextStep::shell("check whether the cluster works", "etcdtop diagnose")
         .on("another member's host")
-        .then(sentence!("if it does, repair only the network of {}", Part::members(view.responding())))
-        .then("continue only if it does not");
+        .then(sentence!(
+            "if the cluster works there, repair only the network of {}",
+            Part::members(view.responding())
+        ))
+        .then("continue only if the cluster does not work there");
     (cut_off, check.then(next))
 }
 
@@ -225,7 +228,7 @@ fn doubt_past_outage(view: &ClusterView, finding: &mut Finding) {
 
 fn no_leader(input: &Evidence<'_>, found: &mut FindingCollector) {
     if let Some(outage @ Outage::NoLeader { .. }) = input.view.outage() {
-        let next = NextStep::from("wait some seconds").then("then check network and disks of the members");
+        let next = NextStep::from("wait a few seconds").then("then check network and disks of the members");
         let (line, next) = check_cut_off_first(input.view, format!("no leader: {outage}"), next);
         let f = found.add(Severity::Critical, None, line, next);
         doubt_past_outage(input.view, f);

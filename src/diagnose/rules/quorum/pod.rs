@@ -30,15 +30,18 @@ pub fn find_cause(evidence: &ClusterEvidence, m: &MemberView) -> Option<(String,
             },
         ),
         PodState::Terminating => (
-            "its pod is not running: it is being deleted".into(),
+            "its pod is not running: it is terminating".into(),
             installation.shell_step("if it stays, check its node", "{kubectl} get nodes").after("wait"),
         ),
         PodState::Unscheduled(reason) => (
-            format!("its pod has no node ({reason})"),
-            installation.shell_step("give it a node and a volume that fit", "{kubectl} describe pod {pod}"),
+            format!("its pod is unschedulable ({reason})"),
+            installation.shell_step(
+                "make the pod schedulable: check nodes and volumes",
+                "{kubectl} describe pod {pod}",
+            ),
         ),
         PodState::NoImage(reason) => (
-            format!("its node cannot get the image ({reason})"),
+            format!("its node cannot pull the image ({reason})"),
             installation.shell_step("correct the image or its pull secret", "{kubectl} describe pod {pod}"),
         ),
         PodState::Waiting(reason) => {
@@ -55,7 +58,7 @@ pub fn find_cause(evidence: &ClusterEvidence, m: &MemberView) -> Option<(String,
 fn exit_cause(evidence: &ClusterEvidence, m: &MemberView, report: &PodReport) -> Option<(String, NextStep)> {
     let exit = report.last_exit.as_ref()?;
     if exit.reason.raw() == "OOMKilled" {
-        return Some(("etcd was killed, because it has too little memory".into(), more_memory_advice()));
+        return Some(("etcd was OOM-killed".into(), more_memory_advice()));
     }
     let log = report.log.as_ref();
     if let Some(error) = log.and_then(|log| log.exit_error.as_ref()) {
@@ -66,7 +69,11 @@ fn exit_cause(evidence: &ClusterEvidence, m: &MemberView, report: &PodReport) ->
         return Some(from_log(evidence, m, report, "cannot join", error));
     }
     let read = NextStep::shell("read its log", log_command(evidence, m, report)).about_log();
-    let next = if report.is_log_forbidden { read.after("ask for the right to get pods/log") } else { read };
+    let next = if report.is_log_forbidden {
+        read.after("ask for the RBAC permission to get pods/log")
+    } else {
+        read
+    };
     Some((format!("its container has exited with {exit}"), next))
 }
 

@@ -58,7 +58,7 @@ fn add_choices(input: &Evidence<'_>, found: &mut FindingCollector) {
     };
     if is_needed {
         let (line, next) = match (blocked, missing_voters::find(view).and_then(|missing| missing.unstarted)) {
-            (Some(line), Some(_)) => (line, next.after("continue only if it cannot start")),
+            (Some(line), Some(_)) => (line, next.after("continue only if the new voter cannot start")),
             (None, Some(urls)) => (format!("if {urls} cannot start, the quorum cannot return").into(), next),
             (line, None) => (line.unwrap_or_else(|| GONE.into()), next),
         };

@@ -24,7 +24,7 @@ pub fn cannot_connect(input: &Evidence<'_>, found: &mut FindingCollector) {
             format!("correct --etcd-servers in {source}: etcd listens at {served}"),
         ),
         ApiServerProblem::NoCertificate => (
-            "the API server has no client certificate, and etcd demands one".into(),
+            "the API server has no client certificate, and etcd requires one".into(),
             format!("set --etcd-certfile and --etcd-keyfile in {source}"),
         ),
         ApiServerProblem::File(flag, problem) => {

@@ -116,10 +116,10 @@ pub fn peer_url_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
             // An only member needs no peer URL, and `member add` refuses the default one.
             let is_harmless = input.view.member_count() == 1 && m.has_default_peer_url();
             let severity = if is_harmless { Severity::Note } else { Severity::Warning };
-            (severity, line, NextStep::new("give it the URL of its settings", update))
+            (severity, line, NextStep::new("update its peer URL to that of its settings", update))
         } else if listed.iter().any(|url| may_serve(&m, url)) || m.settings.lacks_address_of(new) {
             let line = sentence!("the settings of {} have another peer URL than the member list", m.row);
-            let next = NextStep::new("if not, update the member list", update);
+            let next = NextStep::new("otherwise update the member list", update);
             (Severity::Note, line, next.after(format!("if {old} is right, correct the settings")))
         } else {
             let line = sentence!("{} is not at its peer URL in the member list, {old}", m.row);

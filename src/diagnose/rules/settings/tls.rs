@@ -65,7 +65,7 @@ pub fn describe(problem: &TlsProblem) -> (String, &'static str) {
         TlsProblem::MissingClientUsage => ("lacks the key usage clientAuth".into(), BOTH_USAGES),
         TlsProblem::MissingIssuer(path) => (
             format!("lacks the issuer of {path}"),
-            "issue that certificate with the cluster's authority, or add its issuer on all members and \
+            "issue that certificate with the cluster's CA, or add its issuer on all members and \
              restart one at a time",
         ),
         TlsProblem::ForbiddenName => (

@@ -100,7 +100,7 @@ fn repeated(input: &Evidence<'_>, found: &mut FindingCollector) {
         let count = series.iter().map(|known| known.count).fold(0, u32::saturating_add);
         let gain = match series[0].reclaimed() {
             Some(size) => format!("the last one reclaimed {size}"),
-            None => "their gain is unknown".into(),
+            None => "the reclaimed space is unknown".into(),
         };
         f.add_evidence(sentence!("{}: {count} within an hour; {gain}", view.named(series[0].member)));
     }

@@ -12,7 +12,7 @@ use crate::model::{Bytes, Part, Severity, sentence};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::DiskNearlyFull,
-    meaning: "The quota does not protect the disk. etcd needs 64 MB for each new segment of its log, and \
+    meaning: "The quota does not protect the disk. etcd needs 64 MB for each new WAL segment, and \
         exits when it cannot write. A defragmentation first copies what is in use into a second file.",
     past: Past::OfMembers("had little free disk space"),
     find: disk_space,

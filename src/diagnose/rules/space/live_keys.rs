@@ -81,7 +81,7 @@ fn from_counts(input: &Evidence<'_>, in_use: Bytes) -> Option<LiveKeys> {
     let keys = count_if_most(input)?;
     let size = Bytes(in_use.0.checked_div(keys)?);
     let next = NextStep::with_action("see which keys fill it", Action::ShowSizes)
-        .then("delete some or raise the quota, then recover");
+        .then("delete keys or raise the quota, then compact, defragment and disarm");
     Some(LiveKeys {
         cause: format!("{} live keys of about {size} seem to fill it", thousands(keys)),
         next: input.view.quota_advice(next),

@@ -264,8 +264,8 @@ fn quota(input: &Evidence<'_>, found: &mut FindingCollector) {
     let Some(worst) = over.first() else { return };
     let place = Part::place(input.view, over.iter().map(|u| u.member));
     let QuotaUse { size, quota, .. } = worst;
-    let start = if over.len() > 1 { "the db fills up to " } else { "the db fills " };
-    let line = sentence!("{}{} of its quota{}", start, Part::VALUE, place.clone())
+    let start = if over.len() > 1 { "db at up to " } else { "db at " };
+    let line = sentence!("{}{} of quota{}", start, Part::VALUE, place.clone())
         .with_detail(" ", sentence!("({size} of {quota})"));
     let severity =
         if worst.share > to_share(QUOTA_CRITICAL) { Severity::Critical } else { Severity::Warning };
@@ -273,7 +273,7 @@ fn quota(input: &Evidence<'_>, found: &mut FindingCollector) {
     let limit = if severity == Severity::Critical { QUOTA_CRITICAL } else { QUOTA_WARNING };
     f.pane = Pane::Sizes(PercentOfQuota(limit));
     f.measurement = Some(Measurement::new(worst.share, to_share(limit), Unit::Share));
-    f.past_statement = sentence!("the db filled up to {} of its quota{}", Part::VALUE, place);
+    f.past_statement = sentence!("db was at {} of quota{}", Part::VALUE, place);
     for u in &over {
         f.add_evidence(describe_sizes(u.member, u.size));
     }
@@ -314,7 +314,7 @@ fn quota_large(input: &Evidence<'_>, found: &mut FindingCollector) {
     let (line, next) = match quota {
         Some(quota) => (
             sentence!("the quota is {quota}{}, and etcd suggests at most {SUGGESTED}", place),
-            "lower it if possible, or test how long a restart and a restore take".into(),
+            "lower the quota if possible, or test how long a restart and a restore take".into(),
         ),
         None => (
             sentence!("there is no quota{}, so the db may grow until the disk is full", place),
@@ -339,7 +339,7 @@ fn quota_soon(input: &Evidence<'_>, found: &mut FindingCollector) {
         line.push(Part::place(input.view, soon.iter().map(|(m, _)| *m)));
     }
     line.push(format!(": it grows by {}", f.describe_rate()));
-    let next = NextStep::with_action("see who writes so much", Action::ShowWriters)
+    let next = NextStep::with_action("see the top writers", Action::ShowWriters)
         .then("compact if no other client does");
     let finding = found.add(Severity::Warning, None, line, next);
     finding.measurement =
@@ -417,7 +417,7 @@ fn fragmentation(input: &Evidence<'_>, found: &mut FindingCollector) {
         _ if input.sources.compacts_first => {
             NextStep::with_action("compact first, then defragment", Action::Compact(1_000))
         }
-        1 => defragment("defragment it"),
+        1 => defragment("defragment the member"),
         _ => defragment("defragment one member at a time"),
     };
     let severity = if is_warning { Severity::Warning } else { Severity::Note };

@@ -71,7 +71,7 @@ fn pile_up(input: &Evidence<'_>, found: &mut FindingCollector) {
     f.measurement = Some(Measurement::from_count(kept, (kept > MAX_KEPT).then_some(MAX_KEPT), Unit::Number));
     f.past_statement = sentence!("up to {} revisions were kept", Part::VALUE);
 
-    f.add_evidence(format!("compacted up to {}", compact_revision.0));
+    f.add_evidence(format!("compact revision {}", compact_revision.0));
     if let Some((age_of, exact)) = input.history.age_of(Revision(compact_revision.0.saturating_add(1))) {
         let at_least = if exact { "" } else { "at least " };
         f.add_evidence(format!("the oldest was written {at_least}{} ago", age(age_of)));

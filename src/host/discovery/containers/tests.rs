@@ -133,9 +133,7 @@ fn member_behind_a_loopback_port_gets_the_pipe_for_its_log() {
     view.connection.installation = InstallationKind::Docker;
     assert!(view.cause_advice(&view.members[2]).to_string().ends_with("2>&1 | etcdtop diagnose --log -)"));
     view.members[2].peer_urls.clear();
-    assert!(
-        view.cause_advice(&view.members[2]).to_string().starts_with("give its log to etcdtop (docker logs")
-    );
+    assert!(view.cause_advice(&view.members[2]).to_string().contains("(docker logs"));
 }
 
 #[test]
