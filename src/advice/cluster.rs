@@ -40,9 +40,10 @@ impl ClusterEvidence {
 
     /// Returns the installation of a member. All members of a cluster are assumed to be of one kind.
     pub fn installation_of(&self, m: &MemberView) -> Installation {
-        let local = self.local_etcd.as_ref().filter(|etcd| self.row_of(etcd) == Some(m));
-        let local =
-            local.map(|etcd| &etcd.installation).or_else(|| self.container_of(m).map(|c| &c.installation));
+        let local = self
+            .local_etcd_of(m)
+            .map(|etcd| &etcd.installation)
+            .or_else(|| self.container_of(m).map(|c| &c.installation));
         let pod = match (&m.endpoint, self.connection.stateful_set()) {
             (Some(endpoint), _) if endpoint.is_pod() => Some(endpoint.clone()),
             // A member that has never started has no endpoint.
@@ -82,7 +83,7 @@ impl ClusterEvidence {
         is_on_loopback
             || self.container_of(m).is_some()
             || m.id.is_some_and(|id| self.members_at_own_address.contains(&id))
-            || self.local_etcd.as_ref().is_some_and(|etcd| self.row_of(etcd) == Some(m))
+            || self.local_etcd_of(m).is_some()
     }
 
     /// Returns whether `etcdtop diagnose` on the host of the member can find more than this run.
@@ -95,13 +96,12 @@ impl ClusterEvidence {
         let installation = self.installation_of(m);
         if self.can_host_tell_more(m) && self.may_have_unseen_containers() {
             let as_root = NextStep::shell("find the cause as root", "sudo etcdtop diagnose").on("its host");
-            return as_root.then(self.give_log_advice(&installation).only_if("if you cannot"));
+            return as_root.then(self.give_log_advice(&installation).only_if("without root"));
         }
         if !installation.row().can_inspect_host || !self.seems_local(m) {
             return installation.diagnose_advice("that host");
         }
-        let etcd = self.local_etcd.as_ref().filter(|etcd| self.row_of(etcd) == Some(m));
-        if etcd.is_some_and(|etcd| etcd.log.is_some()) {
+        if self.local_etcd_of(m).is_some_and(|etcd| etcd.log.is_some()) {
             installation.log_advice()
         } else {
             self.give_log_advice(&installation)
@@ -120,7 +120,7 @@ impl ClusterEvidence {
     /// Returns the next step that lets etcdtop explain a log that it has not read.
     pub(crate) fn give_log_advice(&self, installation: &Installation) -> NextStep {
         NextStep::shell(
-            "give its log to etcdtop",
+            "pass its log to etcdtop",
             self.log_command(installation, installation.row().print_log),
         )
         .about_log()
@@ -157,7 +157,7 @@ impl ClusterEvidence {
     pub(crate) fn advise_larger_quota(&self, size: Bytes) -> Option<NextStep> {
         let largest = self.responding().filter_map(|m| m.quota().bytes()).max()?;
         let smaller = self.responding().filter(|m| m.quota().bytes().is_some_and(|quota| quota < largest));
-        let names = Sentence::from_members(smaller);
+        let names = Part::members(smaller);
         let advice = sentence!(
             "set {} of {} to {largest} as on the others, and restart it",
             self.quota_flag_or("the quota"),
@@ -206,7 +206,7 @@ pub fn advise_on_hidden(evidence: &ClusterEvidence) -> Sentence {
     let commands = Sentence::join(commands, ", then ");
     sentence!(
         "this host cannot reach {}. On each of their hosts, one at a time, run: {}",
-        Sentence::from_members(hidden),
+        Part::members(hidden),
         commands
     )
 }

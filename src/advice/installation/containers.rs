@@ -14,12 +14,12 @@ impl Installation {
         let (text, next) = match problem {
             ContainerProblem::Paused => (
                 "does not respond: its container is paused".into(),
-                NextStep::shell("resume it", "{kind} unpause {container}"),
+                NextStep::shell("unpause the container", "{kind} unpause {container}"),
             ),
             ContainerProblem::StartFailed(error) => (
                 format!("does not run: its container cannot start. The engine says: {error}"),
-                NextStep::from("correct that")
-                    .then(NextStep::shell("then start it", "{kind} start {container}")),
+                NextStep::from("correct that error")
+                    .then(NextStep::shell("start the container", "{kind} start {container}")),
             ),
             ContainerProblem::Dead => (
                 "does not run: its container is partly removed".into(),
@@ -64,7 +64,7 @@ impl Installation {
             _ if is_pod => changes,
             Some(advice) => changes.then(advice.only_if("if it has data")),
             None if self.compose.is_some() => {
-                changes.then(self.steps(NextStep::shell("then create the container again", "{compose}"), &[]))
+                changes.then(self.shell_step("then create the container again", "{compose}"))
             }
             None => changes.then("then create the container again, and keep its volumes"),
         }

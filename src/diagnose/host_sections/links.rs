@@ -1,6 +1,6 @@
 //! The links of the member of this host to its peers.
 
-use super::section::{HostRow, HostSection, local_etcd};
+use super::section::{HostRow, HostSection};
 use crate::model::host::peer_link::{LinkState, PeerLink};
 use crate::model::units::{latency, percent};
 use crate::model::{ClusterEvidence, MemberView};
@@ -9,7 +9,7 @@ const NO_VALUE: &str = "-";
 
 pub(super) fn describe_links(evidence: &ClusterEvidence, m: &MemberView) -> HostSection {
     let mut rows = Vec::new();
-    if local_etcd(evidence, m).is_some() {
+    if evidence.local_etcd_of(m).is_some() {
         rows.extend(evidence.peer_links.iter().map(|link| describe_link(evidence, link)));
     }
     HostSection { title: "PEERS", columns: &["ADDRESS", "STATE", "UNSENT", "RESENT", "RTT", "MTU"], rows }
@@ -28,7 +28,7 @@ fn describe_link(evidence: &ClusterEvidence, link: &PeerLink) -> HostRow {
         None => cells.extend([NO_VALUE; 4].map(String::from)),
     }
     let details = match link.state {
-        LinkState::Stalled => vec!["the same bytes are sent again and again, and not acknowledged".into()],
+        LinkState::Stalled => vec!["TCP retransmits the same data, and gets no ACK".into()],
         LinkState::Opening => vec!["etcd tries to connect to this address, and has no reply".into()],
         LinkState::OnlyIncoming => vec!["it connects to this member, which has no connection to it".into()],
         LinkState::OnlyOutgoing => vec!["it has no connection to the peer port of this member".into()],

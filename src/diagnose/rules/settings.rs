@@ -56,7 +56,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         id: RuleId::TlsSetting,
         meaning: "etcd checks a certificate only for a new connection, so a cluster can work until the \
-            next restart. etcdtop assumes that all members trust the same authorities.",
+            next restart. etcdtop assumes that all members trust the same CAs.",
         past: Past::OfMembers("had a wrong TLS setting"),
         onset: Onset::Delayed,
         find: tls::problems,
@@ -157,14 +157,9 @@ fn pending(m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
     } else if names.contains(&"listen-peer-urls")
         && !m.settings.values.keys().any(|name| name.ends_with("-urls"))
     {
+        let next = NextStep::etcdtop("diagnose again", "diagnose").after("restart it");
         let line = sentence!("{} has started before it was configured, and runs without its settings", m.row);
-        m.add(
-            found,
-            Severity::Warning,
-            &names,
-            line,
-            NextStep::from("restart it").then(NextStep::etcdtop("diagnose again", "diagnose")),
-        );
+        m.add(found, Severity::Warning, &names, line, next);
     } else if !names.is_empty() {
         let line = sentence!("{} of {} changed after its start", describe_flags(&names), m.row);
         let next = "restart it while all members are healthy, or undo the change";

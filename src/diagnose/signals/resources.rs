@@ -33,12 +33,19 @@ const MORE_MEMORY: &[FixedStep] = &[
     FixedStep::advice("if it keeps growing, compare the slow watchers and the bytes that clients read"),
 ];
 
+const WAL_FSYNC: Signal = Signal {
+    layer: Layer::Disk,
+    source: "etcd_disk_wal_fsync_duration_seconds",
+    next: SLOW_DISK,
+    cause: Some(Cause::SlowDisk),
+    ..ROW
+};
+const FROM_PROC: Signal = Signal { source: "/proc on its host", needs_host: true, ..ROW };
+
 pub(super) static SIGNALS: &[Signal] = &[
     Signal {
         name: "suspended",
         unit: Unit::Boolean,
-        source: "/proc on its host",
-        needs_host: true,
         measure: Level(|view, m| Some((view.known_host(m)?.state == ProcessState::Suspended).into())),
         stall: Some(1.0),
         text: "the process is suspended",
@@ -47,10 +54,11 @@ pub(super) static SIGNALS: &[Signal] = &[
             "unless you have suspended it on purpose, continue the process",
             "kill -CONT {pid}",
         )],
-        ..ROW
+        ..FROM_PROC
     },
     Signal {
         name: "running_for",
+        label: Some("uptime"),
         unit: Unit::AgeSeconds,
         source: "process_start_time_seconds",
         measure: Level(|view, m| {
@@ -63,6 +71,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "starts",
+        label: Some("process starts"),
         unit: Unit::Events,
         source: "its log",
         needs_host: true,
@@ -77,13 +86,15 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "file_limit",
+        label: Some("open files / limit"),
         unit: Unit::Share,
         source: "process_open_fds, process_max_fds",
         measure: Gauge(file_use),
         limits: Limits::warning(0.8, 0.8),
-        text: "{} of the files that etcd may open are open",
-        past_text: "{} of the files that etcd could open were open",
-        meaning: "Each client connection needs a file. Without a free one, etcd accepts no connection.",
+        text: "open files are at {} of the limit",
+        past_text: "open files were at {} of the limit",
+        meaning: "Each client connection needs a file descriptor. At the limit (RLIMIT_NOFILE), etcd \
+            accepts no connection.",
         next: &[FixedStep::advice("find the client with many connections, or raise {file_limit}")],
         cause: Some(Cause::TooFewFiles),
         pane: Pane::Clients(ClientOrder::Connections),
@@ -91,24 +102,23 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "cpu_limit",
+        label: Some("CPU throttled"),
         unit: Unit::Share,
         source: "its cgroup",
         needs_host: true,
         measure: Level(|view, m| view.known_host(m)?.cpu_wait.ok()?.throttled),
         limits: Limits::note(0.25),
         stall: Some(0.75),
-        text: "etcd is at its CPU limit {} of the time",
-        past_text: "etcd was at its CPU limit {} of the time",
-        meaning: "The kernel pauses etcd at its CPU limit, which also lengthens the times of its disk and \
-            network.",
+        text: "CPU throttled in {} of the periods",
+        past_text: "CPU was throttled in {} of the periods",
+        meaning: "CFS throttling (nr_throttled in cpu.stat) pauses etcd at its CPU limit. That also raises \
+            its disk and network latencies.",
         next: &[FixedStep::advice("raise or remove the CPU limit of etcd")],
         ..ROW
     },
     Signal {
         name: names::FSYNC,
-        layer: Layer::Disk,
         unit: Unit::Seconds,
-        source: "etcd_disk_wal_fsync_duration_seconds",
         measure: Latency(0.99, |s, _| s.wal_fsync.as_ref()),
         is_detailed: true,
         limits: Limits::of_latency(&FSYNC),
@@ -116,50 +126,38 @@ pub(super) static SIGNALS: &[Signal] = &[
         past_text: "fsync took {}",
         meaning: "Every write waits until a majority has it on disk. Above 1 s, the cluster can lose its \
             leader.",
-        next: SLOW_DISK,
-        cause: Some(Cause::SlowDisk),
-        ..ROW
+        ..WAL_FSYNC
     },
     Signal {
         name: "fsync_median",
-        layer: Layer::Disk,
+        label: Some("fsync p50"),
         unit: Unit::Seconds,
-        source: "etcd_disk_wal_fsync_duration_seconds",
         measure: Latency(0.5, |s, _| s.wal_fsync.as_ref()),
         limits: Limits::warning(0.1, 0.1),
         text: "the median fsync takes {}",
         past_text: "the median fsync took {}",
         meaning: "A disk that is always slow limits the writes of each client.",
-        next: SLOW_DISK,
-        cause: Some(Cause::SlowDisk),
-        ..ROW
+        ..WAL_FSYNC
     },
     Signal {
         name: "slowest_fsync",
-        layer: Layer::Disk,
+        label: Some("fsync max"),
         unit: Unit::Seconds,
-        source: "etcd_disk_wal_fsync_duration_seconds",
         measure: Latency(1.0, |s, _| s.wal_fsync.as_ref()),
         stall: Some(1.0),
         text: "fsync takes {}",
-        meaning: "etcd counts its calls in buckets, so only a bound is known.",
-        next: SLOW_DISK,
-        cause: Some(Cause::SlowDisk),
-        ..ROW
+        meaning: "The histogram has buckets, so only a bound of the slowest fsync is known.",
+        ..WAL_FSYNC
     },
     Signal {
         name: "fsync_stalls",
-        layer: Layer::Disk,
         unit: Unit::Events,
-        source: "etcd_disk_wal_fsync_duration_seconds",
         measure: Events(|s, _| Some(s.wal_fsync.as_ref()?.count_above(Duration::from_secs(1))), 0.0),
         limits: Limits::warning(0.0, 2.0),
         text: "the disk has stalled {} for over 1 s",
         past_text: "the disk stalled {} for over 1 s",
         meaning: "A p99 misses these stalls, because a stalled disk finishes few writes.",
-        next: SLOW_DISK,
-        cause: Some(Cause::SlowDisk),
-        ..ROW
+        ..WAL_FSYNC
     },
     Signal {
         name: "logged_fsync",
@@ -177,6 +175,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: names::COMMIT,
+        label: Some("backend commit"),
         layer: Layer::Disk,
         unit: Unit::Seconds,
         source: "etcd_disk_backend_commit_duration_seconds",
@@ -184,20 +183,21 @@ pub(super) static SIGNALS: &[Signal] = &[
         is_detailed: true,
         limits: Limits::of_latency(&COMMIT),
         stall: Some(1.0),
-        text: "a commit takes {}",
-        past_text: "a commit took {}",
+        text: "a backend commit takes {}",
+        past_text: "a backend commit took {}",
         meaning: "etcd applies nothing while it writes its changes into the db.",
         next: SLOW_DISK,
         ..ROW
     },
     Signal {
         name: "disk_busy",
+        label: Some("disk utilization"),
         layer: Layer::Disk,
         unit: Unit::Share,
         source: "/sys on its host",
         needs_host: true,
         measure: Level(|view, m| view.data_disk(m)?.busy.ok()),
-        meaning: "The time in which any program has used the disk of the db.",
+        meaning: "The share of time in which the disk of the db was busy with any program (%util of iostat).",
         ..ROW
     },
     Signal {
@@ -225,6 +225,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "inodes",
+        label: Some("inodes used"),
         layer: Layer::Disk,
         unit: Unit::Share,
         source: "statvfs on its host",
@@ -240,6 +241,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "cpu_use",
+        label: Some("CPU / GOMAXPROCS"),
         layer: Layer::Cpu,
         unit: Unit::Share,
         source: "process_cpu_seconds_total, go_sched_gomaxprocs_threads",
@@ -254,6 +256,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: names::CPU,
+        label: Some("CPU usage"),
         layer: Layer::Cpu,
         unit: Unit::Cores,
         source: "process_cpu_seconds_total",
@@ -269,24 +272,22 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "cpu_steal",
+        label: Some("CPU steal"),
         layer: Layer::Cpu,
         unit: Unit::Share,
-        source: "/proc on its host",
-        needs_host: true,
         measure: Level(|view, m| view.known_host(m)?.cpu_wait.ok()?.steal),
         limits: Limits::note(0.2),
-        text: "other virtual machines take {} of the CPU",
-        past_text: "other virtual machines took {} of the CPU",
+        text: "CPU steal time is {}",
+        past_text: "CPU steal time was {}",
         meaning: "The hypervisor gives this time to other machines.",
-        next: &[FixedStep::advice("give its virtual machine CPUs that it does not share")],
-        ..ROW
+        next: &[FixedStep::advice("give its virtual machine dedicated CPUs")],
+        ..FROM_PROC
     },
     Signal {
         name: "cpu_wait",
+        label: Some("CPU run queue wait"),
         layer: Layer::Cpu,
         unit: Unit::Share,
-        source: "/proc on its host",
-        needs_host: true,
         measure: Level(|view, m| view.known_host(m)?.cpu_wait.ok()?.waiting),
         limits: Limits::note(0.5),
         text: "etcd waits for a CPU {} of the time",
@@ -296,19 +297,21 @@ pub(super) static SIGNALS: &[Signal] = &[
             FixedStep::shell("find the busy programs on its host", "top"),
             FixedStep::advice("move them away, or add CPUs"),
         ],
-        ..ROW
+        ..FROM_PROC
     },
     Signal {
         name: "memory_limit",
+        label: Some("memory / limit"),
         layer: Layer::Memory,
         unit: Unit::Share,
         source: "/proc and its cgroup",
         needs_host: true,
         measure: Level(memory_use),
         limits: Limits::warning(MAX_MEMORY_SHARE, MAX_MEMORY_SHARE),
-        text: "etcd uses {} of the memory that it can get",
-        past_text: "etcd used {} of the memory that it could get",
-        meaning: "Near the limit, reads wait for the disk. At the limit, the kernel kills etcd.",
+        text: "etcd uses {} of its memory limit",
+        past_text: "etcd used {} of its memory limit",
+        meaning: "The limit is that of its cgroup, or the RAM of the host. Near it, reads miss the page \
+            cache. At the limit, etcd is OOM-killed.",
         next: &[FixedStep::advice("give it more memory, and look for slow watchers and large ranges")],
         ..ROW
     },
@@ -316,18 +319,17 @@ pub(super) static SIGNALS: &[Signal] = &[
         name: "swap",
         layer: Layer::Memory,
         unit: Unit::Bytes,
-        source: "/proc on its host",
-        needs_host: true,
         measure: Level(|view, m| Some(view.known_host(m)?.memory.ok()?.swapped.as_f64())),
         limits: Limits::note(64.0 * MIB),
         text: "{} of the memory of etcd are in swap",
         past_text: "{} of the memory of etcd were in swap",
         meaning: "etcd waits for the disk when it needs this memory.",
         next: &[FixedStep::advice("give it more memory, then turn off swap on its host")],
-        ..ROW
+        ..FROM_PROC
     },
     Signal {
         name: "memory",
+        label: Some("resident memory"),
         layer: Layer::Memory,
         unit: Unit::Bytes,
         source: "process_resident_memory_bytes",
@@ -341,14 +343,16 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "extra_memory",
+        label: Some("memory beyond the db"),
         layer: Layer::Memory,
         unit: Unit::Bytes,
         source: "process_resident_memory_bytes, etcd_mvcc_db_total_size_in_bytes",
         measure: Gauge(|s| Some((s.resident_memory?.as_f64() - 3.0 * s.db_size?.as_f64()).max(0.0))),
         limits: Limits::note(1024.0 * MIB),
-        text: "etcd uses {} more memory than its db explains",
-        past_text: "etcd used {} more memory than its db explained",
-        meaning: "The memory beyond three times the db size. The Raft log keeps thousands of writes in \
+        text: "etcd uses {} of memory beyond the db",
+        past_text: "etcd used {} of memory beyond the db",
+        meaning: "The resident memory beyond three times the db size. The Raft log keeps thousands of \
+            writes in \
             memory, also after a defragmentation.",
         next: MORE_MEMORY,
         can_delay: false,
@@ -372,6 +376,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "failed_messages",
+        label: Some("send failures"),
         layer: Layer::Network,
         unit: Unit::PerSecond,
         source: "etcd_network_peer_sent_failures_total",
@@ -397,21 +402,24 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "a round trip to {subject} takes {}",
         past_text: "a round trip to {subject} took {}",
         meaning: "Every write waits for the round trip from the leader to the nearest majority.",
-        next: &[FixedStep::advice("look for delay and packet loss between these members, with ping or mtr")],
+        next: &[FixedStep::advice(
+            "look for latency and packet loss between these members, with ping or mtr",
+        )],
         cause: Some(Cause::SlowNetwork),
         ..ROW
     },
     Signal {
         name: "failed_transfers",
+        label: Some("snapshot failures"),
         layer: Layer::Network,
         unit: Unit::Events,
         source: "etcd_network_snapshot_send_failures, etcd_network_snapshot_receive_failures",
         measure: Events(|s, _| s.failed_transfers.or(Some(0)), 1.0),
         has_separate_events: true,
         limits: Limits::warning(1.0, 4.0),
-        text: "a transfer of the db has failed {}",
-        past_text: "a transfer of the db failed {}",
-        meaning: "A member that is far behind needs the whole db of the leader.",
+        text: "a snapshot transfer has failed {}",
+        past_text: "a snapshot transfer failed {}",
+        meaning: "A member that lags too far gets a Raft snapshot, which is the whole db of the leader.",
         next: &[FixedStep::advice(
             "check the link between the members, and the free disk space of the receiver",
         )],
@@ -420,15 +428,16 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "clock",
+        label: Some("clock skew"),
         layer: Layer::Network,
         unit: Unit::Seconds,
         source: "the Date header of /metrics",
         measure: Level(clock_difference),
         limits: Limits::warning(1.0, 1.0),
-        text: "the clock is off by {bound}",
-        past_text: "the clock was off by {}",
-        meaning: "Each host checks certificates and login tokens with its own clock.",
-        next: &[FixedStep::advice("synchronise the clocks with NTP")],
+        text: "clock skew is {bound}",
+        past_text: "clock skew was {}",
+        meaning: "Each host checks certificates and auth tokens with its own clock.",
+        next: &[FixedStep::advice("synchronize the clocks with NTP")],
         cause: Some(Cause::ClockDrift),
         can_delay: false,
         ..ROW

@@ -7,6 +7,8 @@ use etcdtop::diagnose::{Direction, Onset, RULE_GROUPS};
 use etcdtop::glossary::GLOSSARY;
 use etcdtop::host::log::messages::texts_of;
 use etcdtop::model::ConnectionFlags;
+use etcdtop::model::host::settings::table::SETTINGS;
+use etcdtop::model::host::settings::table::Treatment::{Compared, Skipped};
 use etcdtop::model::installation::InstallationKind;
 use etcdtop::model::log::Cause;
 use etcdtop::model::version::known_defects::{DEFECTS, Defect};
@@ -59,13 +61,14 @@ pub fn signals() -> String {
     let mut out = String::new();
     for (layer, signals) in &all_signals().chunk_by(|signal| signal.layer) {
         out += &format!(
-            "\n## {layer:?}\n\n| signal | meaning | worse if | limits | source |\n|---|---|---|---|---|\n"
+            "\n## {layer:?}\n\n| signal | on screen | meaning | worse if | limits | source |\n|---|---|---|---|---|---|\n"
         )
         .replace("Cpu", "CPU");
         for signal in signals {
             out += &format!(
-                "| `{}` | {} | {} | {} | {} |\n",
+                "| `{}` | {} | {} | {} | {} | {} |\n",
                 signal.name,
+                signal.label(),
                 signal.meaning,
                 match signal.direction {
                     Direction::HigherIsWorse => "higher",
@@ -135,4 +138,20 @@ pub fn sections() -> String {
             .join("")
     };
     TABLE.lines().map(describe).collect()
+}
+
+/// Returns the table of `docs/reference/etcd-settings.md`.
+pub fn settings_table() -> String {
+    let mut table = String::from("| setting | is compared with |\n|---|---|\n");
+    for (names, treatment) in SETTINGS {
+        let mut flags = names.split_whitespace().map(|name| format!("`--{name}`"));
+        table += &match treatment {
+            Compared(state) => format!("| {} | {state} |\n", flags.join(", ")),
+            Skipped(reason) => {
+                let first = flags.by_ref().take(2).join(", ");
+                format!("| {first} and {} more | nothing: they {reason} |\n", flags.count())
+            }
+        };
+    }
+    table
 }

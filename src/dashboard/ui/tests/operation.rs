@@ -246,8 +246,8 @@ fn warning_is_explained_beside_an_operation() {
         send(&mut s, RecordingEntry::View(Arc::new(view)));
         let shown = text(&mut s, 80, 24);
         assert!(shown.contains("WARNING") && shown.contains("reclaimed"), "{shown}");
-        assert_eq!(shown.matches("% of its quota").count(), 1, "{shown}");
-        assert!(super::pane_words(&shown, "Findings").contains("% of its quota"), "{shown}");
+        assert_eq!(shown.matches("% of quota").count(), 1, "{shown}");
+        assert!(super::pane_words(&shown, "Findings").contains("% of quota"), "{shown}");
     }
 }
 

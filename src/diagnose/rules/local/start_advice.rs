@@ -25,7 +25,7 @@ pub fn describe_denied_file(etcd: &LocalEtcd, error: Option<&LogError>) -> Optio
         None | Some(Cause::SuspectData) => error.quote.raw().contains(path.raw().trim_matches('\'')),
         Some(_) => false,
     });
-    let text = format!("its user {user} may not use {path} (owner {owner}, mode {mode:o})");
+    let text = format!("its user {user} has no permission for {path} (owner {owner}, mode {mode:o})");
     is_cause.then(|| (text, file.advice().then(etcd.installation.start_advice())))
 }
 
@@ -137,8 +137,8 @@ mod tests {
             (Cause::UnknownFlag, true, None, false),
         ] {
             let etcd = LocalEtcd { has_process, disk_free, ..LocalEtcd::default() };
-            let advice = fit_to_host("repair it".into(), &etcd, cause, "").to_string();
-            assert_eq!(advice.starts_with("a new etcd is starting"), waits, "{cause:?}: {advice}");
+            let advice = fit_to_host("repair it".into(), &etcd, cause, "");
+            assert_eq!(advice.steps()[0].text != "repair it", waits, "{cause:?}: {advice}");
         }
     }
 

@@ -7,7 +7,7 @@ use crate::diagnose::rules::network::peer_links::mtu_advice;
 use crate::diagnose::rules::rule::member_command;
 use crate::model::log::LogEvent;
 use crate::model::{
-    ClusterEvidence, ClusterView, Endpoint, MemberState, MemberView, Sentence, Severity, sentence,
+    ClusterEvidence, ClusterView, Endpoint, MemberState, MemberView, Part, Sentence, Severity, sentence,
 };
 
 /// With a quorum, a restart of the one member is safe.
@@ -55,7 +55,7 @@ pub fn advise_on_member(
             critical(HUNG_IN_OPERATION)
         }
         MemberState::Hung if is_elsewhere => {
-            let read_kernel_log = NextStep::shell("read the log of the kernel", "dmesg");
+            let read_kernel_log = NextStep::shell("read the kernel log", "dmesg");
             critical(installation.diagnose_advice(&host).then(read_kernel_log).on(&host).then(if_hung))
         }
         MemberState::Hung if m.may_wait_for_peers() && !input.view.peer_links.is_empty() => {
@@ -153,7 +153,7 @@ pub fn advise_on_loopback(evidence: &ClusterEvidence, m: &MemberView) -> NextSte
 pub fn advise_on_waiting(view: &ClusterView) -> Sentence {
     let stopped =
         view.members.iter().filter(|m| m.state == MemberState::Refused && !view.is_unmatched_endpoint(m));
-    let first = match Sentence::from_members(stopped) {
+    let first = match Part::members(stopped) {
         stopped if stopped.is_empty() => "check that the members reach each other".into(),
         stopped => sentence!("repair {}", &stopped),
     };
@@ -192,7 +192,7 @@ fn critical(next: impl Into<NextStep>) -> (Severity, NextStep) {
 }
 
 pub fn check_certificates() -> NextStep {
-    NextStep::new("check certificates", Means::Etcdtop("config show".into()))
+    NextStep::etcdtop("check certificates", "config show")
 }
 
 /// Returns whether the server was reached, but TLS failed or its user is not trusted.

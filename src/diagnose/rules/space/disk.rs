@@ -12,7 +12,7 @@ use crate::model::{Bytes, Part, Severity, sentence};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::DiskNearlyFull,
-    meaning: "The quota does not protect the disk. etcd needs 64 MB for each new segment of its log, and \
+    meaning: "The quota does not protect the disk. etcd needs 64 MB for each new WAL segment, and \
         exits when it cannot write. A defragmentation first copies what is in use into a second file.",
     past: Past::OfMembers("had little free disk space"),
     find: disk_space,
@@ -27,7 +27,7 @@ const LOW_SPACE: Bytes = Bytes(4 * WAL_SEGMENT.0);
 fn disk_space(input: &Evidence<'_>, found: &mut FindingCollector) {
     for m in &input.view.members {
         let Some(disk) = input.view.data_disk(m) else { continue };
-        let local = input.view.local_etcd.as_deref().filter(|etcd| input.view.row_of(etcd) == Some(m));
+        let local = input.view.local_etcd_of(m);
         let of_restore = local.and_then(LocalEtcd::advise_on_restore_directory);
         let next = of_restore.unwrap_or_else(|| {
             NextStep::from("free space on that disk, or enlarge it")
