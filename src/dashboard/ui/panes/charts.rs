@@ -83,8 +83,10 @@ fn chart_title(axis: &TimeAxis, area: Rect, name: &str, mut now: StyledLine) -> 
     if width(&long) <= text_columns(area) { long } else { short }
 }
 
+/// A name such as `gRPC` stays as it is.
 fn capitalized(mut text: String) -> String {
-    if let Some(first) = text.get_mut(..1) {
+    let is_word = text.chars().nth(1).is_some_and(char::is_lowercase);
+    if let Some(first) = text.get_mut(..1).filter(|_| is_word) {
         first.make_ascii_uppercase();
     }
     text
@@ -102,7 +104,6 @@ pub fn draw_signal(state: &State, area: Rect, surface: &mut Surface, signal: &Si
     let name = match signal.name {
         names::WRITES => return draw_writes(state, area, surface, None),
         names::FSYNC => "WAL fsync p99".into(),
-        names::CPU => "CPU".into(),
         _ => capitalized(signal.title()),
     };
     let axis = axis_of(state, area);

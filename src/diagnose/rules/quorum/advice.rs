@@ -1,6 +1,6 @@
 //! The next step for each state of a member.
 
-use crate::advice::next_step::{Action, Means, NextStep};
+use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::rules::data::split;
 use crate::diagnose::rules::network::peer_links::mtu_advice;
