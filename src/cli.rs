@@ -61,18 +61,25 @@ pub fn run(cli: &Cli) -> Exit {
 /// Prints the error, notes it in `--metrics-file`, and returns its exit code.
 fn report_error(cli: &Cli, error: &Report) -> Exit {
     output::warn_about_hung_mounts();
-    let text = format!("{}{error:#}", output::ERROR_PREFIX);
+    let text = format!("etcdtop: {error:#}");
     if error.is::<SandboxError>() || matches!(error.downcast_ref(), Some(ConfigError::SeveralEtcds(_))) {
         // An error may contain several lines from the log of a member.
         text.lines().for_each(|line| stderr_line!("{line}"));
     } else if let Some(PlanError::Impossible(refusal)) = error.downcast_ref() {
-        let mut start = output::ERROR_PREFIX.to_owned();
+        let mut start = "etcdtop: ".to_owned();
         for context in error.chain().take_while(|cause| !cause.is::<PlanError>()) {
             start += &format!("{context}: ");
         }
         output::write_refusal(&start, refusal);
     } else {
         stderr_line!("{text}");
+    }
+    if let Some(Command::Snapshot { command: SnapshotCommand::Save(args) }) = &cli.command
+        && args.json_error
+    {
+        output::warn_if_unwritten(output::print_json(&fleet::save::SaveEvent::Error {
+            reason: format!("{error:#}"),
+        }));
     }
     let is_plugin =
         matches!(cli.command, Some(Command::Health | Command::Diagnose(_) | Command::UpgradeCheck(_)));

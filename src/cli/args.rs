@@ -61,6 +61,12 @@ fn is_refused(flag: &str, command: &str) -> bool {
     }
 }
 
+/// A flag or a command that selects the cluster without the kubeconfig, also in `kubectl etcdtop`.
+enum ClusterSource {
+    Flag(&'static str),
+    LocalCommand(&'static str),
+}
+
 impl Cli {
     /// The command line. A command hides the global flags that it refuses.
     pub fn grammar() -> clap::Command {
@@ -89,22 +95,22 @@ impl Cli {
         cli
     }
 
-    /// Returns the flag or command that selects the cluster without the kubeconfig, also in
-    /// `kubectl etcdtop`.
-    fn other_cluster_source(&self) -> Option<&'static str> {
+    fn other_cluster_source(&self) -> Option<ClusterSource> {
         let global = &self.global;
         let names_pods = global.namespace.is_some() || global.plugin.selector.is_some();
         Some(match &self.command {
-            _ if !global.endpoints.is_empty() => "--endpoints",
-            _ if global.discovery_srv.is_some() => "--discovery-srv",
-            _ if global.all_contexts => "--all-contexts",
-            Some(Command::Recover { command: RecoverCommand::Quorum(_) }) => "recover quorum",
+            _ if !global.endpoints.is_empty() => ClusterSource::Flag("--endpoints"),
+            _ if global.discovery_srv.is_some() => ClusterSource::Flag("--discovery-srv"),
+            _ if global.all_contexts => ClusterSource::Flag("--all-contexts"),
+            Some(Command::Recover { command: RecoverCommand::Quorum(_) }) => {
+                ClusterSource::LocalCommand("recover quorum")
+            }
             Some(Command::Snapshot { command: SnapshotCommand::Restore(args) })
                 if !names_pods || args.has_local_target() =>
             {
-                "snapshot restore"
+                ClusterSource::LocalCommand("snapshot restore")
             }
-            Some(Command::Lab(_)) => "lab",
+            Some(Command::Lab(_)) => ClusterSource::LocalCommand("lab"),
             _ => return None,
         })
     }
@@ -125,13 +131,10 @@ impl Cli {
         let Some(name) = names.first() else { return Ok(()) };
         let flag = name.replace('_', "-");
         Err(match self.other_cluster_source() {
-            Some(other) if other.starts_with("--") => {
-                usage_error!(
-                    "--{flag} selects a cluster in Kubernetes, and {other} selects another one: remove one \
-                     of them"
-                )
-            }
-            Some(command) => usage_error!(
+            Some(ClusterSource::Flag(other)) => usage_error!(
+                "--{flag} selects a cluster in Kubernetes, and {other} selects another one: remove one of them"
+            ),
+            Some(ClusterSource::LocalCommand(command)) => usage_error!(
                 "--{flag} does not apply: {command} works on the host where it runs. Run it there, without \
                  --{flag}"
             ),

@@ -28,9 +28,6 @@ pub use self::threads::{
 };
 pub(super) use crate::model::keys::revisions::format_revision;
 
-/// The start of an error on standard error. `--all-contexts` reads the errors of its child processes.
-pub const ERROR_PREFIX: &str = "etcdtop: ";
-
 /// Prints lines on standard output, with control characters escaped.
 /// A closed pipe (`| head`) is not an error.
 pub fn print(text: &str) -> Result<()> {

@@ -52,8 +52,8 @@ impl ActionError {
     /// etcdctl reports the reason of etcd only as text.
     pub(super) fn from_promotion(error: Self) -> Self {
         match error {
-            Self::Child(error) if error.to_string().contains("in sync with leader") => {
-                Self::LearnerLags(error)
+            Self::Child(ChildError::Failed { last_line }) if last_line.contains("in sync with leader") => {
+                Self::LearnerLags(ChildError::Failed { last_line })
             }
             other => other,
         }

@@ -62,28 +62,27 @@ impl fmt::Display for OperationOutcome {
 /// Returns a line such as `defragment m1: done, 1.28 GiB to 281 MiB, 2.1 s`.
 pub fn step_line(step: &Step, end: &StepOutcome, stats: &StepStats) -> Sentence {
     let duration = stats.took_ms.map(|ms| latency(Duration::from_millis(ms)));
-    match end {
-        StepOutcome::Done => {
-            let sizes = match (stats.before, stats.after) {
-                (Some(before), Some(after)) if matches!(step.action, StepAction::Defragment { .. }) => {
+    let (result, before_note) = match (end, duration) {
+        (StepOutcome::Done, duration) => {
+            let sizes = match (&step.action, stats.before, stats.after) {
+                (StepAction::Defragment { .. }, Some(before), Some(after)) => {
                     format!("{before} to {after}, ")
                 }
                 _ => String::new(),
             };
-            let duration = duration.unwrap_or_else(|| "confirmed by polling".into());
-            let note = stats.note.as_ref().map_or_else(Sentence::default, |note| sentence!(": {}", note));
-            sentence!("{}: done, {sizes}{duration}{}", &step.title, note)
+            (sentence!("done, {sizes}{}", duration.as_deref().unwrap_or("confirmed by polling")), ": ")
         }
-        StepOutcome::Failed(reason) => {
-            let duration = duration.map_or_else(String::new, |duration| format!(" after {duration}"));
-            let note = stats.note.as_ref().map_or_else(Sentence::default, |note| sentence!("; {}", note));
-            sentence!("{}: failed{duration}: {}{}", &step.title, reason, note)
+        (StepOutcome::Failed(reason), Some(time)) => (sentence!("failed after {time}: {}", reason), "; "),
+        (StepOutcome::Failed(reason), None) => (sentence!("failed: {}", reason), "; "),
+        (StepOutcome::Unknown(reason), _) => {
+            return sentence!("{}: outcome unknown: {}", &step.title, reason);
         }
-        StepOutcome::Unknown(reason) => sentence!("{}: outcome unknown: {}", &step.title, reason),
-        StepOutcome::Skipped(reason) | StepOutcome::NotNeeded(reason) => {
-            sentence!("{}: {}", &step.title, reason)
+        (StepOutcome::Skipped(reason) | StepOutcome::NotNeeded(reason), _) => {
+            return sentence!("{}: {}", &step.title, reason);
         }
-    }
+    };
+    let line = sentence!("{}: {}", &step.title, result);
+    Sentence::join([&line].into_iter().chain(&stats.note), before_note)
 }
 
 impl StepOutcome {
@@ -172,16 +171,10 @@ pub struct StopPoint {
     pub place: Sentence,
 }
 
-impl StopPoint {
-    /// Returns whether the program ended, and no user decided to stop.
-    pub(in crate::ops) fn is_resumable(&self) -> bool {
-        self.cause == StopReason::ProgramEnds
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ops::journal::history::PastOperation;
 
     #[test]
     fn stored_stop_is_resumable_only_if_the_program_ended() {
@@ -193,10 +186,9 @@ mod tests {
         ] {
             let end = OperationOutcome::StoppedByUser(StopPoint { cause: reason, place: "before m2".into() });
             let stored = serde_json::to_string(&end).unwrap();
-            let OperationOutcome::StoppedByUser(point) = serde_json::from_str(&stored).unwrap() else {
-                panic!("{stored}")
-            };
-            assert_eq!(point.is_resumable(), is_resumable, "{stored}");
+            let past =
+                PastOperation { end: serde_json::from_str(&stored).unwrap(), ..PastOperation::default() };
+            assert_eq!(past.is_resumable(), is_resumable, "{stored}");
         }
     }
 }

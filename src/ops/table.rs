@@ -315,7 +315,7 @@ impl StepKind {
 impl StepAction {
     /// Returns the value of `action` in JSON reports.
     pub fn name(&self) -> &'static str {
-        self.member_change().map_or_else(|| self.into(), Into::into)
+        if let Self::Member { change } = self { change.into() } else { self.into() }
     }
 
     /// Returns `None` unless the step changes the member list.

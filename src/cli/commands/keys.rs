@@ -125,8 +125,7 @@ fn with_reader(
         let dialer = options.dialer.clone();
         let (poller, view) = poll_cluster(&settings, options).await?;
         let Some(member) = view.member_for_reads() else {
-            return Err(Report::new(KeysError::NoMember)
-                .wrap_err(verdict_line(&first_verdict(&view)).trim().to_owned()));
+            return Err(Report::new(KeysError::NoMember).wrap_err(verdict_line(&first_verdict(&view))));
         };
         if !member.state.is_healthy() {
             warning!("{}, so it may lack the newest writes", member.describe_state());

@@ -21,8 +21,6 @@ use crate::cli::runtime::{run_async, wait_for_end};
 use crate::cli::screen;
 use crate::config::Settings;
 use crate::dashboard::state::panes::demo::DemoGuide;
-use crate::dashboard::tasks::session_recorder::SessionRecorder;
-use crate::dashboard::{ClusterOptions, DisplayOptions, show_cluster};
 use crate::lab::actions::SlotAssignment;
 use crate::lab::scenario::{MYSTERY, ProxyMode, ScenarioCluster};
 use crate::lab::scenarios::TABLE;
@@ -34,7 +32,7 @@ use crate::lab::{
 use crate::os::signals::Signals;
 use crate::os::{programs, require_linux, watch_new_files};
 use crate::sandbox::Sandbox;
-use options::{LabArgs, poll_options};
+use options::LabArgs;
 use prometheus::PrometheusOfLab;
 use scenario::ScenarioRunner;
 
@@ -108,7 +106,8 @@ async fn run_cluster(
             filled = fill(cluster) => filled?,
             number = wait_for_end(&mut signals) => return Ok(Exit::Signal(number)),
         }
-        Load::with_rare_compactions(cluster, args.load)
+        // As rarely as the real API server, which leaves old revisions to the user.
+        Load::with_compact_interval(cluster, args.load, Duration::from_secs(300))
     } else {
         Load::start(cluster, args.load)
     };
@@ -123,7 +122,7 @@ async fn run_cluster(
         wait_for_end(&mut signals).await;
         Ok(Exit::Done)
     } else {
-        Box::pin(show_sandbox(settings, &session, demo, recorder, prometheus.as_ref(), &mut signals)).await
+        Box::pin(scenario::show(settings, &session, demo, recorder, prometheus.as_ref(), &mut signals)).await
     };
     drop(prometheus);
     session.stop().await;
@@ -135,27 +134,6 @@ fn start_demo(cluster: &Sandbox) -> DemoGuide {
     let is_slowed = db_directories(cluster)
         .all(|db| watch_new_files(&db, |file| slow_down_defrag(file, DEFRAG_DELAY)).is_ok());
     DemoGuide::new(is_slowed.then_some(DEFRAG_DELAY))
-}
-
-async fn show_sandbox(
-    settings: &Settings,
-    session: &LabSession,
-    demo: Option<DemoGuide>,
-    recorder: SessionRecorder,
-    prometheus: Option<&PrometheusOfLab>,
-    signals: &mut Signals,
-) -> Result<Exit> {
-    let interval = settings.interval.value;
-    let metrics_interval = settings.metrics_interval.value;
-    let options = poll_options(&session.access, session.endpoints.clone(), interval, metrics_interval)?;
-    let origin = session.describe_origin();
-    let mut options = ClusterOptions::of_lab(settings, options, origin, &session.directory);
-    options.scenario = Some(session);
-    options.session.demo = demo;
-    options.recorder = recorder;
-    options.session.notices.extend(prometheus.map(PrometheusOfLab::notice));
-    let display = DisplayOptions::from_settings(settings)?;
-    screen::show(show_cluster(display, options, signals, screen::print_last_line)).await
 }
 
 /// Writes old revisions and free pages. A terminal shows the progress.

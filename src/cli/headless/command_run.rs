@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 
 use super::old_snapshots::OldSnapshots;
-use super::report::{self, RunReport, RunResult, StepJson};
+use super::report::{self, ReportedState, RunReport, RunResult, StepJson};
 use super::text::{format_perf, format_plan, note_width};
 use crate::cli::exit::Exit;
 use crate::cli::output::{self, or_dash, prefixed, print, print_json, table, warn_if_unwritten};
@@ -217,9 +217,13 @@ impl CommandRun {
 }
 
 fn result_row(s: &StepJson<'_>) -> [String; 6] {
-    let state = s.state.as_ref().replace('_', " ");
+    let state = match s.state {
+        ReportedState::NotStarted => "not started",
+        ReportedState::NotNeeded => "not needed",
+        _ => s.state.as_ref(),
+    };
     let took = s.took_ms.map(|ms| latency(Duration::from_millis(ms)));
-    [s.step.to_string(), s.title.clone(), state, or_dash(s.before), or_dash(s.after), or_dash(took)]
+    [s.step.to_string(), s.title.clone(), state.into(), or_dash(s.before), or_dash(s.after), or_dash(took)]
 }
 
 /// Returns the result as text: the plan of a dry run, otherwise the steps with their results.

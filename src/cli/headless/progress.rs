@@ -262,10 +262,10 @@ fn format_bar(operation: &Operation, step_time: Duration, ascii: bool) -> (Strin
                     let of = estimate.map_or_else(String::new, |e| format!(" of ~{}", age(e)));
                     format!("{}{of}", age(step_time))
                 }
-                Progress::Verifying => activity::newest().map_or_else(
-                    || Progress::Verifying.to_string(),
-                    |activity| output::activity_line::describe(&activity),
-                ),
+                Progress::Verifying => match activity::newest() {
+                    Some(activity) => output::activity_line::describe(&activity),
+                    None => Progress::Verifying.to_string(),
+                },
                 known => known.to_string(),
             };
             format!("{}  {progress}", step.title)

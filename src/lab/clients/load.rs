@@ -53,13 +53,11 @@ impl Load {
         Self::with_compact_interval(cluster, kind, COMPACT_INTERVAL)
     }
 
-    /// Works like [`Self::start`], but compacts as rarely as the real API server.
-    /// This leaves old revisions to the user.
-    pub(crate) fn with_rare_compactions(cluster: &Sandbox, kind: LoadKind) -> Self {
-        Self::with_compact_interval(cluster, kind, Duration::from_secs(300))
-    }
-
-    fn with_compact_interval(cluster: &Sandbox, kind: LoadKind, compact_interval: Duration) -> Self {
+    pub(crate) fn with_compact_interval(
+        cluster: &Sandbox,
+        kind: LoadKind,
+        compact_interval: Duration,
+    ) -> Self {
         let per_second = match kind {
             LoadKind::None => return Self::default(),
             LoadKind::Light | LoadKind::Operator { is_hot: false, .. } => 1,

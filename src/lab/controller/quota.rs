@@ -9,6 +9,7 @@ use crate::lab::clients::load::permit;
 use crate::lab::error::ActionError::Impossible;
 use crate::lab::error::{ActionError, ActionResult};
 use crate::model::Bytes;
+use crate::model::units::quantity;
 use crate::sandbox::SandboxError;
 
 /// With a fuller quota, NOSPACE would return soon.
@@ -99,8 +100,7 @@ impl LabController {
     pub(super) async fn disarm_alarms(&self) -> ActionResult<String> {
         Ok(match self.run_etcdctl(&["alarm", "disarm"]).await?.lines().count() {
             0 => "there was no alarm to disarm".into(),
-            1 => "etcdctl disarmed 1 alarm".into(),
-            alarms => format!("etcdctl disarmed {alarms} alarms"),
+            alarms => format!("etcdctl disarmed {}", quantity(alarms as u64, "alarm")),
         })
     }
 }

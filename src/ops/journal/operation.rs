@@ -184,7 +184,11 @@ impl Operation {
     pub(crate) fn safe_point_with(&self, name: fn(&Step) -> Sentence) -> Sentence {
         let Some((_, step, _)) = self.current() else {
             let settling = self.steps.iter().find(|(_, s)| matches!(s, StepState::Settling(..)));
-            return settling.map_or_else(|| "now".into(), |(step, _)| sentence!("after {}", name(step)));
+            return if let Some((step, _)) = settling {
+                sentence!("after {}", name(step))
+            } else {
+                "now".into()
+            };
         };
         match step.action.properties().safe_point {
             SafePoint::Now | SafePoint::NowWithoutFile => "now".into(),

@@ -40,7 +40,7 @@ pub enum LockStatus {
 }
 
 /// An operation that another process runs. All texts are safe to print.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OtherOperation {
     /// Text such as `Rolling defragmentation of prod`.
     pub title: Sentence,
@@ -69,15 +69,7 @@ impl OtherOperation {
                 announcement: record.announcement,
                 has_lock: true,
             },
-            _ => Self {
-                title: "An operation".into(),
-                step: None,
-                by,
-                since: None,
-                plan: None,
-                announcement: Announcement::default(),
-                has_lock: true,
-            },
+            _ => Self { title: "An operation".into(), by, has_lock: true, ..Self::default() },
         }
     }
 

@@ -4,6 +4,7 @@ use super::history::{OperationHistory, PastOperation};
 use crate::model::ClusterView;
 use crate::ops::dispatch;
 use crate::ops::outcome::OperationOutcome;
+use crate::ops::outcome::StopReason;
 use crate::ops::plan::PlanRequest;
 use crate::ops::plan::builder::PlanError;
 
@@ -25,7 +26,8 @@ impl PastOperation {
             // However it ended, the cluster may lack a voter now.
             Some(_) if self.is_started_replacement() => true,
             Some(OperationOutcome::StoppedByUser(point)) => {
-                point.is_resumable() && self.request.as_ref().is_none_or(|r| r.properties().can_resume)
+                point.cause == StopReason::ProgramEnds
+                    && self.request.as_ref().is_none_or(|r| r.properties().can_resume)
             }
             Some(_) => false,
         }

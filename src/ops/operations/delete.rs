@@ -114,9 +114,10 @@ impl DeleteTarget {
     pub(in crate::ops) fn range_of(&self, first: &[u8], last: &[u8]) -> (Vec<u8>, Vec<u8>) {
         const MAX_ADDED_BYTES: usize = 64 << 10;
         let length = self.key.len() + MAX_ADDED_BYTES;
-        let end = last
-            .get(..length)
-            .map_or_else(|| successor(last), |cut| Self { key: cut.into(), is_prefix: true }.end());
+        let end = match last.get(..length) {
+            Some(cut) => Self { key: cut.into(), is_prefix: true }.end(),
+            None => successor(last),
+        };
         (first[..length.min(first.len())].into(), end)
     }
 

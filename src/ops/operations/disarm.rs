@@ -12,9 +12,9 @@ use crate::model::{
 use crate::ops::call::{CallContext, LostCall};
 use crate::ops::outcome::{StepOutcome, StepStats};
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
-use crate::ops::plan::conditions::Condition::{Failed, Met};
+use crate::ops::plan::conditions::Condition::{Failed, Met, NotYet};
 use crate::ops::plan::conditions::{
-    Condition, all, command_step, diagnose, failed, has_leader, is_raised, no_corrupt, not_yet,
+    Condition, command_step, diagnose, failed, has_leader, is_raised, no_corrupt, not_yet,
 };
 use crate::ops::plan::run_options::Permille;
 use crate::ops::plan::{PlanRequest, Step, StepAction};
@@ -150,16 +150,6 @@ pub async fn send(
     Ok(StepStats::default())
 }
 
-pub fn check_before(
-    cluster: ClusterId,
-    evidence: &ClusterEvidence,
-    member: Option<MemberId>,
-    alarm: AlarmKind,
-    below: Permille,
-) -> Condition {
-    all([has_leader(evidence, cluster), can_disarm(evidence, member, alarm, below)])
-}
-
 pub fn check_after(evidence: &ClusterEvidence, member: Option<MemberId>, alarm: AlarmKind) -> Condition {
     if is_raised(evidence, member, alarm) {
         not_yet(format!("{alarm} is still raised"), diagnose(evidence))
@@ -210,12 +200,16 @@ pub fn first_above(view: &ClusterView, size: SizeOf, share: f64) -> Option<Quota
 
 /// NOSPACE is disarmed only while every db is below the quota, because the next write would raise it again.
 /// Members that do not respond, and members without a known quota, are ignored: the plan warns of them.
-fn can_disarm(
+pub fn check_before(
+    cluster: ClusterId,
     evidence: &ClusterEvidence,
     member: Option<MemberId>,
     alarm: AlarmKind,
     below: Permille,
 ) -> Condition {
+    if let no_leader @ (NotYet(_) | Failed(_)) = has_leader(evidence, cluster) {
+        return no_leader;
+    }
     // Another client may have disarmed it.
     if !is_raised(evidence, member, alarm) || alarm == AlarmKind::Corrupt {
         return Met;

@@ -130,7 +130,7 @@ fn arguments(global: &GlobalArgs, args: &SaveArgs) -> Vec<OsString> {
         arguments.extend(["--config".into(), config.into()]);
     }
     let verify = format!("--verify={}", args.verify);
-    arguments.extend(["--output=jsonl", "snapshot", "save", &verify].map(Into::into));
+    arguments.extend(["--output=jsonl", "snapshot", "save", "--json-error", &verify].map(Into::into));
     arguments.extend(args.copy_to.as_ref().map(|target| format!("--copy-to={}", target.argument()).into()));
     if let Some(timeout) = args.run.timeout {
         // The timeout starts with each process.
@@ -223,14 +223,21 @@ async fn save(
 }
 
 /// The parts of the last line of `-o jsonl` that the result needs. The metadata file has the rest.
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
-enum SaveEvent {
-    Ended { reason: Option<String>, steps: Vec<SaveStep> },
+pub enum SaveEvent {
+    Ended {
+        reason: Option<String>,
+        steps: Vec<SaveStep>,
+    },
+    /// An error before the plan, which has no report.
+    Error {
+        reason: String,
+    },
 }
 
-#[derive(Deserialize)]
-struct SaveStep {
+#[derive(Serialize, Deserialize)]
+pub struct SaveStep {
     file: Option<PathBuf>,
 }
 
@@ -240,15 +247,13 @@ async fn wait_for_result(name: String, mut child: Child, running: &SaveProcesses
     running.pids.borrow_mut().extend(pid);
     let stderr = child.stderr.take();
     let messages = async {
-        let mut lines = BufReader::new(stderr?).lines();
-        let mut last_line = None;
+        let Some(stderr) = stderr else { return };
+        let mut lines = BufReader::new(stderr).lines();
         while let Ok(Some(line)) = lines.next_line().await {
             stderr_line!("{name}: {line}");
-            last_line = Some(line);
         }
-        last_line
     };
-    let (last_line, output) = futures_util::future::join(messages, child.wait_with_output()).await;
+    let ((), output) = futures_util::future::join(messages, child.wait_with_output()).await;
     running.pids.borrow_mut().retain(|other| Some(*other) != pid);
     let output = output.ok();
     let exit = match output.as_ref().and_then(|output| output.status.code()) {
@@ -267,9 +272,8 @@ async fn wait_for_result(name: String, mut child: Child, running: &SaveProcesses
         Some(SaveEvent::Ended { reason, steps }) => {
             (reason, steps.into_iter().find_map(|step| step.file).filter(|file| file.is_file()))
         }
-        None if exit == Exit::Unknown => (None, None),
-        // An error before the plan has no report. It is the last message.
-        None => (last_line.map(|line| line.trim_start_matches(output::ERROR_PREFIX).to_owned()), None),
+        Some(SaveEvent::Error { reason }) => (Some(reason), None),
+        None => (None, None),
     };
     let error = (exit != Exit::Done).then(|| reason.unwrap_or_else(|| "it exited without a result".into()));
     let snapshot = path.as_deref().and_then(SnapshotMetadata::read_valid);

@@ -50,6 +50,13 @@ enum EndpointQuery {
     Health,
 }
 
+/// The response of one endpoint in each output format of etcdctl.
+struct EndpointReport {
+    line: String,
+    row: Vec<String>,
+    json: Value,
+}
+
 pub fn run(global: &GlobalArgs, args: &EndpointArgs) -> Result<Exit> {
     let (settings, access) = settings_and_access(global)?;
     let write_out = global.output.clone().or_else(|| env("ETCDCTL_WRITE_OUT"));
@@ -65,13 +72,17 @@ pub fn run(global: &GlobalArgs, args: &EndpointArgs) -> Result<Exit> {
         }
         let mut exit = Exit::Done;
         let mut answers = Vec::new();
+        let mut lines = Vec::new();
         for endpoint in &endpoints {
             let answer = match args.query {
                 EndpointQuery::Status => read_status(&options.dialer, endpoint).await,
                 EndpointQuery::Health => read_health(&options.dialer, endpoint).await,
             };
             match answer {
-                Ok(answer) => answers.push(answer),
+                Ok(EndpointReport { line, row, json }) => {
+                    lines.push(line);
+                    answers.push((row, json));
+                }
                 Err(e) => {
                     exit = Exit::Failed;
                     stderr_line!("{endpoint} is unhealthy: {e}");
@@ -87,8 +98,7 @@ pub fn run(global: &GlobalArgs, args: &EndpointArgs) -> Result<Exit> {
         let text = match (args.query, write_out.as_deref()) {
             (EndpointQuery::Status, Some("table")) => format_table(STATUS_COLUMNS, &rows),
             (EndpointQuery::Health, Some("table")) => format_table(HEALTH_COLUMNS, &rows),
-            (EndpointQuery::Status, _) => rows.iter().map(|row| row.join(", ") + "\n").collect(),
-            (EndpointQuery::Health, _) => entries.iter().filter_map(healthy_line).collect(),
+            _ => prefixed("", lines),
         };
         print_result(format, &text, &entries)?;
         Ok(exit)
@@ -100,8 +110,7 @@ fn endpoint_of(member: &MemberView) -> Result<Endpoint> {
     endpoint.ok_or_else(|| eyre!("{} has no usable client URL: add one to --endpoints", member.label()))
 }
 
-/// Returns the status as a row of [`STATUS_COLUMNS`], and as JSON.
-async fn read_status(dialer: &Dialer, endpoint: &Endpoint) -> Result<(Vec<String>, Value)> {
+async fn read_status(dialer: &Dialer, endpoint: &Endpoint) -> Result<EndpointReport> {
     let s = dialer.connect(endpoint).await?.status(dialer.options().command_timeout).await?;
     let MemberStatus { member_id, version, is_learner, raft_term: Term(term), .. } = &s;
     let row = vec![
@@ -125,11 +134,11 @@ async fn read_status(dialer: &Dialer, endpoint: &Endpoint) -> Result<(Vec<String
         "raftTerm": term, "raftIndex": s.raft_index, "raftAppliedIndex": s.raft_applied_index,
         "errors": if s.errors.is_empty() { None } else { Some(&s.errors) },
     });
-    Ok((row, json!({"Endpoint": endpoint, "Status": status})))
+    Ok(EndpointReport { line: row.join(", "), row, json: json!({"Endpoint": endpoint, "Status": status}) })
 }
 
-/// Returns the result as a row and as JSON. As in etcdctl, any alarm is an error.
-async fn read_health(dialer: &Dialer, endpoint: &Endpoint) -> Result<(Vec<String>, Value)> {
+/// As in etcdctl, any alarm is an error.
+async fn read_health(dialer: &Dialer, endpoint: &Endpoint) -> Result<EndpointReport> {
     let limit = dialer.options().command_timeout;
     let connection = dialer.connect(endpoint).await?;
     let took = format!("{:?}", connection.time_read(limit).await?);
@@ -137,14 +146,11 @@ async fn read_health(dialer: &Dialer, endpoint: &Endpoint) -> Result<(Vec<String
     if let Some(alarm) = connection.status(limit).await.iter().flat_map(MemberStatus::alarms).next() {
         bail!("Active Alarm(s): {}", alarm.kind);
     }
-    let entry = json!({"endpoint": endpoint, "health": true, "took": took});
-    Ok((vec![endpoint.to_string(), "true".into(), took, String::new()], entry))
-}
-
-fn healthy_line(entry: &Value) -> Option<String> {
-    let endpoint = printable(entry["endpoint"].as_str()?);
-    let took = entry["took"].as_str()?;
-    Some(format!("{endpoint} is healthy: successfully committed proposal: took = {took}\n"))
+    Ok(EndpointReport {
+        line: format!("{endpoint} is healthy: successfully committed proposal: took = {took}"),
+        json: json!({"endpoint": endpoint, "health": true, "took": took}),
+        row: vec![endpoint.to_string(), "true".into(), took, String::new()],
+    })
 }
 
 /// Scripts count the bars and the lines of this table.

@@ -11,7 +11,7 @@ use crate::cli::connect::{output_format, settings_and_access, verdict_line};
 use crate::cli::exit::{Exit, PluginStatus};
 use crate::cli::global_args::GlobalArgs;
 use crate::cli::output::{
-    fitted_sentence, fitted_table, milliseconds, or_dash, print_result, terminal_width,
+    fits_width, fitted_sentence, fitted_table, milliseconds, or_dash, print_result, table, terminal_width,
 };
 use crate::cli::runtime::run_async;
 use crate::config::Settings;
@@ -168,7 +168,7 @@ impl Health {
     }
 
     fn format_table(&self, width: Option<u16>) -> String {
-        let rows = self.members.iter().map(|m| {
+        let row = |m: &MemberHealth| {
             let health = match m {
                 MemberHealth { healthy: true, .. } => "healthy",
                 MemberHealth { is_exempt: true, .. } => "unknown",
@@ -184,27 +184,32 @@ impl Health {
                 or_dash(m.read_time.map(latency)),
                 m.error.clone().unwrap_or_default(),
             ]
-        });
+        };
+        let rows: Vec<_> = self.members.iter().map(row).collect();
         let head = ["NAME", "ENDPOINT", "HEALTH", "READ", "ERROR"];
-        let table = fitted_table(&head, &rows.collect::<Vec<_>>(), &[3], &["ERROR", "ENDPOINT"], width);
-        let status = self.status_line();
-        let mut out = format!("{}\n{table}", fitted_sentence(&status, width));
+        let mut out = fitted_sentence(&self.status_line(), width) + "\n";
+        out += &fitted_table(&head, &rows, &[3], &["ERROR", "ENDPOINT"], width);
         // A narrow table has no errors. Those that the status lacks follow it.
-        for m in &self.members {
-            let error = printable(m.error.as_deref().unwrap_or_default());
-            if !status.contains(&*error) && !table.contains(&*error) {
-                out.push_str(&fitted_sentence(&format!("{}: {error}", m.label), width));
+        if !fits_width(&table(&head, &rows, &[3]), width) {
+            let in_status = self.failed_reads().next().and_then(|m| m.error.as_ref());
+            for m in &self.members {
+                if let Some(error) = m.error.as_ref().filter(|error| Some(*error) != in_status) {
+                    out += &fitted_sentence(&format!("{}: {}", m.label, printable(error)), width);
+                }
             }
         }
         out
     }
 
+    /// Members may be healthy and still refuse the read, for example without a user.
+    fn failed_reads(&self) -> impl Iterator<Item = &MemberHealth> {
+        let is_served = matches!(self.verdict.kind, VerdictKind::Healthy | VerdictKind::Warning);
+        self.members.iter().filter(move |m| is_served && !m.is_working() && !m.is_exempt)
+    }
+
     /// The first line, which monitoring systems show as the status.
     fn status_line(&self) -> String {
-        // Members may be healthy and still refuse the read, for example without a user.
-        let is_served = matches!(self.verdict.kind, VerdictKind::Healthy | VerdictKind::Warning);
-        let failed: Vec<_> =
-            self.members.iter().filter(|m| is_served && !m.is_working() && !m.is_exempt).collect();
+        let failed: Vec<_> = self.failed_reads().collect();
         let Some(first) = failed.first() else { return verdict_line(&self.verdict) };
         let error = first.error.as_ref().map_or_else(String::new, |e| format!(": {}", printable(e)));
         if failed.len() == self.members.len() {

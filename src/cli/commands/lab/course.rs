@@ -65,8 +65,10 @@ async fn choose(
     next: Option<usize>,
     signals: &mut Signals,
 ) -> Result<ControlFlow<Exit, (usize, &'static Scenario)>> {
-    let offer =
-        next.map_or_else(|| "Type".to_owned(), |number| format!("Press enter for lesson {number}, or type"));
+    let offer = match next {
+        Some(number) => format!("Press enter for lesson {number}, or type"),
+        None => "Type".to_owned(),
+    };
     loop {
         let line = match ask(&format!("{offer} the number of a lesson, or q to quit:"), signals).await? {
             Continue(line) => line,

@@ -1,20 +1,16 @@
-//! The flags of `etcdtop lab`, and the options of its session and its poller.
+//! The flags of `etcdtop lab`, and the options of its session.
 
 use std::path::Path;
-use std::time::Duration;
 
 use clap::Args;
 use color_eyre::Result;
-use itertools::Itertools;
 
-use crate::config::{ConfigError, parse_size};
-use crate::etcd::{ConnectionOptions, Dialer};
+use crate::config::parse_size;
 use crate::lab::LoadKind;
 use crate::lab::scenario::{MYSTERY, Scenario};
 use crate::lab::scenarios::{TABLE, find, mystery};
 use crate::lab::session::SessionOptions;
-use crate::model::{Bytes, ConnectionFlags, Endpoint};
-use crate::poll::{HUNG_TIMEOUT, PollOptions};
+use crate::model::Bytes;
 
 #[derive(Args, Debug)]
 #[allow(clippy::struct_excessive_bools)] // flags of a command line
@@ -70,24 +66,5 @@ pub(super) fn find_scenario(name: &str) -> Result<&'static Scenario> {
     let nearest = names.max_by(|a, b| strsim::jaro(name, a).total_cmp(&strsim::jaro(name, b))).unwrap_or("");
     find(name).ok_or_else(|| {
         usage_error!("no scenario {name:?}: did you mean {nearest}? etcdtop lab --list shows all scenarios")
-    })
-}
-
-pub(super) fn poll_options(
-    access: &ConnectionOptions,
-    endpoints: Vec<Endpoint>,
-    interval: Duration,
-    metrics_interval: Option<Duration>,
-) -> Result<PollOptions, ConfigError> {
-    Ok(PollOptions {
-        dialer: Dialer::new(access.clone(), &endpoints)?,
-        connection: ConnectionFlags::of_endpoints(&endpoints.iter().join(",")),
-        endpoints,
-        interval,
-        metrics_interval,
-        hung_timeout: HUNG_TIMEOUT,
-        known_members: Vec::new(),
-        configured_members: Vec::new(),
-        local: crate::poll::LocalOptions::default(),
     })
 }

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use color_eyre::Result;
 use color_eyre::eyre::bail;
+use itertools::Itertools;
 use jiff::Timestamp;
 use tokio::sync::watch;
 
-use super::options::{LabArgs, poll_options};
+use super::options::LabArgs;
 use super::prometheus::PrometheusOfLab;
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
@@ -17,12 +18,16 @@ use crate::cli::output::print;
 use crate::cli::runtime::wait_for_end;
 use crate::cli::screen;
 use crate::config::{Origin, Settings};
+use crate::dashboard::state::panes::demo::DemoGuide;
 use crate::dashboard::tasks::session_recorder::SessionRecorder;
 use crate::dashboard::{ClusterOptions, DisplayOptions, show_cluster};
+use crate::etcd::Dialer;
 use crate::lab::course::CourseProgress;
 use crate::lab::session::{LabSession, SessionOptions};
 use crate::lab::view::{CoachView, ScenarioState};
+use crate::model::ConnectionFlags;
 use crate::os::signals::Signals;
+use crate::poll::{HUNG_TIMEOUT, LocalOptions, PollOptions};
 
 const MAX_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_METRICS_INTERVAL: Duration = Duration::from_secs(5);
@@ -46,6 +51,10 @@ impl<'a> ScenarioRunner<'a> {
         if !matches!(settings.read_only.origin, Origin::Flag(_) | Origin::Env(_)) {
             settings.read_only.value = false;
         }
+        // Goals are checked with the polled data, so settings for another cluster must not turn scrapes off.
+        let metrics_interval = settings.metrics_interval.value.unwrap_or(Duration::MAX);
+        settings.metrics_interval.value = Some(metrics_interval.min(MAX_METRICS_INTERVAL));
+        settings.interval.value = settings.interval.value.min(MAX_INTERVAL);
         Self { global, settings, args, launcher }
     }
 
@@ -75,7 +84,9 @@ impl<'a> ScenarioRunner<'a> {
             };
             let saved =
                 progress.map(|file| tokio::spawn(save_progress(session.coach.clone(), file.to_owned())));
-            let exit = Box::pin(show(&self.settings, &session, recorder, prometheus, signals)).await;
+            let exit =
+                Box::pin(show(&self.settings, &session, None, recorder, prometheus.as_ref(), signals)).await;
+            drop(prometheus);
             let coach = session.coach.borrow().clone();
             let is_restart_requested = session.is_restart_requested();
             session.stop().await;
@@ -128,22 +139,30 @@ fn file_for_round(file: &Path, round: u32) -> PathBuf {
     file.with_file_name(format!("{stem}-{round}{extension}"))
 }
 
-async fn show(
+/// Shows a lab, with or without a scenario, until the user quits.
+pub(super) async fn show(
     settings: &Settings,
     session: &LabSession,
+    demo: Option<DemoGuide>,
     recorder: SessionRecorder,
-    prometheus: Option<PrometheusOfLab>,
+    prometheus: Option<&PrometheusOfLab>,
     signals: &mut Signals,
 ) -> Result<Exit> {
-    let interval = settings.interval.value.min(MAX_INTERVAL);
-    // Goals are checked with the polled data, so settings for another cluster must not turn scrapes off.
-    let metrics_interval =
-        settings.metrics_interval.value.map_or(MAX_METRICS_INTERVAL, |i| i.min(MAX_METRICS_INTERVAL));
-    let options = poll_options(&session.access, session.endpoints.clone(), interval, Some(metrics_interval))?;
-    let origin = session.describe_origin();
-    let mut options = ClusterOptions::of_lab(settings, options, origin, &session.directory);
+    let poll = PollOptions {
+        dialer: Dialer::new(session.access.clone(), &session.endpoints)?,
+        connection: ConnectionFlags::of_endpoints(&session.endpoints.iter().join(",")),
+        endpoints: session.endpoints.clone(),
+        interval: settings.interval.value,
+        metrics_interval: settings.metrics_interval.value,
+        hung_timeout: HUNG_TIMEOUT,
+        known_members: Vec::new(),
+        configured_members: Vec::new(),
+        local: LocalOptions::default(),
+    };
+    let mut options = ClusterOptions::of_lab(settings, poll, session.describe_origin(), &session.directory);
     options.scenario = Some(session);
-    options.session.notices.extend(prometheus.as_ref().map(PrometheusOfLab::notice));
+    options.session.demo = demo;
+    options.session.notices.extend(prometheus.map(PrometheusOfLab::notice));
     options.recorder = recorder;
     let display = DisplayOptions::from_settings(settings)?;
     screen::show(show_cluster(display, options, signals, screen::print_last_line)).await

@@ -73,7 +73,10 @@ impl NamespaceExporter<'_> {
     /// Returns the manifests for one object. There are none if it is skipped.
     fn export(&mut self, entry: &IndexEntry<'_>, report: &mut ExportReport) -> Result<Vec<Value>> {
         if entry.resource == "secrets" && !self.args.key_output.show_secret {
-            report.add(entry.delete_revision().map_or(ExportNote::Secret, |_| ExportNote::Deleted), entry);
+            report.add(
+                entry.changes.delete_revision.map_or(ExportNote::Secret, |_| ExportNote::Deleted),
+                entry,
+            );
             return Ok(Vec::new());
         }
         let Some(object) = self.read(entry, report)? else { return Ok(Vec::new()) };
@@ -83,11 +86,11 @@ impl NamespaceExporter<'_> {
         };
         let reason =
             match reason_to_leave_out(entry.resource, &object.json, service.as_ref().map(|s| &s.json)) {
-                None | Some(ExportNote::BeingDeleted) if entry.delete_revision().is_some() => {
+                None | Some(ExportNote::BeingDeleted) if entry.changes.delete_revision.is_some() => {
                     Some(ExportNote::Deleted)
                 }
                 // Controllers delete their pods all the time.
-                _ if entry.delete_revision().is_some() => return Ok(Vec::new()),
+                _ if entry.changes.delete_revision.is_some() => return Ok(Vec::new()),
                 reason => reason,
             };
         if let Some(reason) = reason {
@@ -127,11 +130,11 @@ impl NamespaceExporter<'_> {
     }
 
     fn read(&mut self, entry: &IndexEntry<'_>, report: &mut ExportReport) -> Result<Option<DecodedObject>> {
-        let object = self.objects.read(entry.key, entry.last_put())?;
+        let object = self.objects.read(entry.key, entry.changes.put)?;
         let object = object.and_then(|object| self.check_identity(entry, &object.json).map(|()| object));
         Ok(match object {
             Ok(object) => Some(object),
-            Err(_) if entry.delete_revision().is_some() => {
+            Err(_) if entry.changes.delete_revision.is_some() => {
                 report.add(ExportNote::Deleted, entry);
                 None
             }

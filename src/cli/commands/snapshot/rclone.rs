@@ -163,7 +163,8 @@ fn split(remote: &str) -> Option<(&str, &str, &str)> {
 /// Hides the parameters of a connection string, such as `:s3,secret_access_key=KEY:bucket`. Messages go
 /// into logs and mails.
 pub(super) fn without_parameters(remote: &str) -> String {
-    split(remote).map_or_else(|| remote.to_owned(), |(name, _, path)| format!("{name},{HIDDEN}{path}"))
+    let Some((name, _, path)) = split(remote) else { return remote.to_owned() };
+    format!("{name},{HIDDEN}{path}")
 }
 
 /// Removes the secrets of `remote` from a message of rclone, which can have them with other quotes and

@@ -57,6 +57,9 @@ pub struct SaveArgs {
     /// Has no effect: a snapshot needs no confirmation
     #[arg(short, long, hide = true)]
     yes: bool,
+    /// Also print an error as a line of JSON, for the parent process of --all-contexts
+    #[arg(long, hide = true)]
+    pub json_error: bool,
     #[command(flatten)]
     pub keep: RetentionPolicy,
     #[command(flatten)]

@@ -189,7 +189,7 @@ impl RestoreChecks {
     fn check_wal_dir(&mut self, restore: &MemberRestore) {
         let MemberRestore { data, request, wal_setting, .. } = restore;
         let used = restore.wal();
-        let stored = wal_setting.directory().map_or_else(|| data.wal(), Path::to_owned);
+        let stored = wal_setting.directory().unwrap_or(&data.wal()).to_owned();
         let is_certain = request.moves_pods && *wal_setting == WalSetting::Default;
         let is_named = request.wal_dir.is_some();
         let wal = used.display();

@@ -28,7 +28,7 @@ pub struct RestoreCommand {
 }
 
 /// The plan and the result of a restore, for people and for `-o json`.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 pub struct RestoreReport {
     pub member: String,
     pub data_dir: String,
@@ -92,21 +92,13 @@ impl RestoreReport {
             data_dir: data_dir.display().to_string(),
             copies: checks.copies.clone(),
             notes,
-            details: Vec::new(),
-            steps: Vec::new(),
-            guide: Vec::new(),
             checks: checks
                 .all
                 .iter()
                 .cloned()
                 .update(|c| c.line = printable(&c.line.to_string()).into_owned().into())
                 .collect(),
-            steps_done: 0,
-            restore_id: None,
-            revision: None,
-            cluster_id: None,
-            other_members: Vec::new(),
-            next: Vec::new(),
+            ..Self::default()
         }
     }
 

@@ -33,8 +33,10 @@ impl WalSetting {
 
     fn new(settings: &EtcdSettings, on_host: impl FnOnce(&Path) -> Option<PathBuf>) -> Self {
         let Some(value) = settings.get("wal-dir") else { return Self::Default };
-        let path = on_host(Path::new(value)).filter(|path| !has_foreign_link(path));
-        path.map_or_else(|| Self::Unresolved(value.into()), |path| Self::Directory(resolve(&path)))
+        match on_host(Path::new(value)) {
+            Some(path) if !has_foreign_link(&path) => Self::Directory(resolve(&path)),
+            _ => Self::Unresolved(value.into()),
+        }
     }
 
     /// Returns the path of `--wal-dir` on this host, if it is set and known.

@@ -156,7 +156,7 @@ impl<'a> PlanBuilder<'a> {
         verify: VerifyLevel,
     ) {
         let Some(id) = source.id else { return };
-        let file = directory.join(name.map_or_else(|| self.snapshot_name(), str::to_owned));
+        let file = directory.join(name.unwrap_or(&self.snapshot_name()));
         let path = shell_quoted(&file.display().to_string());
         let etcdctl = etcdctl_for_member(&self.input.view, id, &format!("snapshot save {path}"));
         let action = StepAction::Snapshot { member: id, file, numbered: name.is_none(), verify };

@@ -26,10 +26,10 @@ pub(super) struct NamespaceIndex {
     keys: BTreeMap<Box<[u8]>, LastChanges>,
 }
 
-struct LastChanges {
-    put: StoredChange,
+pub(super) struct LastChanges {
+    pub put: StoredChange,
     /// Set if a delete followed the put.
-    delete_revision: Option<Revision>,
+    pub delete_revision: Option<Revision>,
 }
 
 pub(super) struct IndexEntry<'a> {
@@ -37,17 +37,7 @@ pub(super) struct IndexEntry<'a> {
     /// A directory in etcd, such as `services/specs`.
     pub resource: &'a str,
     pub name: &'a str,
-    changes: &'a LastChanges,
-}
-
-impl IndexEntry<'_> {
-    pub const fn last_put(&self) -> StoredChange {
-        self.changes.put
-    }
-
-    pub const fn delete_revision(&self) -> Option<Revision> {
-        self.changes.delete_revision
-    }
+    pub changes: &'a LastChanges,
 }
 
 impl NamespaceIndex {
@@ -143,12 +133,11 @@ impl NamespaceIndex {
     }
 
     pub fn describe(&self, object_count: usize) -> String {
-        let noun = if object_count == 1 { "object" } else { "objects" };
         let time = self
             .deletion_revision
             .map(|r| format!(", from before its deletion at revision {}", format_revision(r)));
-        let count = units::thousands(object_count as u64);
-        format!("{count} {noun} of the namespace {}{}", self.namespace, time.unwrap_or_default())
+        let count = units::quantity(object_count as u64, "object");
+        format!("{count} of the namespace {}{}", self.namespace, time.unwrap_or_default())
     }
 }
 

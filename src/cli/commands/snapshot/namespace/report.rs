@@ -79,7 +79,7 @@ impl ObjectList {
         let resource = resource_name(format!("/registry/{}/", entry.resource).as_bytes()).unwrap_or_default();
         let (names, count) = self.0.entry(resource).or_default();
         let deletion =
-            entry.delete_revision().map(|r| format!(" (deleted at revision {})", format_revision(r)));
+            entry.changes.delete_revision.map(|r| format!(" (deleted at revision {})", format_revision(r)));
         let name = format!("{}{}", entry.name, deletion.unwrap_or_default());
         // A Service is read for itself and for its Endpoints.
         if !names.contains(&name) {
