@@ -8,7 +8,7 @@ use super::operations::defrag::{self, DefragOptions};
 use super::operations::member::MemberRequest;
 use super::operations::snapshot::save::SaveOptions;
 use super::operations::{compact, delete, disarm, hash_check, member, move_leader, perf, recovery, snapshot};
-use super::outcome::{StepOutcome, StepStats};
+use super::outcome::{OperationOutcome, StepOutcome, StepStats};
 use super::plan::builder::{PlanBuilder, PlanError, name_to_type};
 use super::plan::conditions::{Condition, has_leader, is_back, is_raised};
 use super::plan::step_input::StepInput;
@@ -18,6 +18,9 @@ use crate::etcd::{Dialer, EtcdError};
 use crate::model::units::span;
 use crate::model::{ClusterEvidence, ClusterId, ClusterView, NamedMember};
 use crate::poll::PollHandle;
+
+/// Why an operation whose request cannot be read is not resumed.
+pub const OTHER_VERSION: &str = "another version of etcdtop wrote its journal entry, so it cannot be resumed";
 
 /// Adds to a request what only the cluster knows, such as the number of keys to delete.
 pub async fn observe(request: &mut PlanRequest, dialer: &Dialer, poll: &PollHandle) -> Result<(), PlanError> {
@@ -120,7 +123,10 @@ pub fn dialog_names(plan: &Plan, evidence: &ClusterEvidence) -> Vec<String> {
 
 /// Returns whether `later` operations did the rest of an interrupted one.
 pub(super) fn is_superseded(past: &PastOperation, later: &[PastOperation]) -> bool {
-    let Some(request) = &past.request else { return past.is_repeated(later) };
+    let Some(request) = &past.request else {
+        // No operation can resume it, so its warning must end with the next one.
+        return past.same_cluster(later).any(|p| !p.is_snapshot() && p.end == Some(OperationOutcome::Done));
+    };
     match request {
         PlanRequest::Defragment(_) => defrag::plan::is_superseded(past, later),
         PlanRequest::Delete(request) => delete::plan::is_superseded(past, later, &request.target),
@@ -142,7 +148,7 @@ pub(super) fn remaining_request(
     view: &ClusterView,
 ) -> Result<PlanRequest, PlanError> {
     let Some(request) = past.request.clone() else {
-        return Err(PlanError::NothingToDo("its journal entry was written by another version".into()));
+        return Err(PlanError::NothingToDo(OTHER_VERSION.into()));
     };
     match request {
         PlanRequest::Compact(_) => compact::remaining(past, view),

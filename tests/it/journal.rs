@@ -3,6 +3,28 @@
 use etcdtop::ops::OperationEvent;
 use etcdtop::ops::journal::{Journal, JournalError, JournalWriter, OperationOutcome, history};
 
+use crate::common::fake::{FakeEtcd, FakeReplies};
+use crate::common::job::JobHost;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_journal_is_reported_until_the_next_operation_and_stops_no_job() {
+    let fake = FakeEtcd::start(FakeReplies::single_member()).await;
+    let job = JobHost::new(&fake.address);
+    let directory = job.directory().join("state/etcdtop");
+    std::fs::create_dir_all(&directory).unwrap();
+    let old = r#"{"time":1795248000,"kind":"a format without plans"}
+{"at":"2026-11-21T08:00:00Z","plan":"p1","event":"confirmed","by":"me","host":"cp1","body":{"title":"Roll","member_name":"m1","request":{"roll":{}},"steps":[{"title":"rewrite m1","action":"rewrite"}]}}
+"#;
+    let next = r#"{"at":"2026-11-21T09:00:00Z","plan":"p2","event":"confirmed","by":"me","host":"cp1","body":{"title":"Disarm","request":"disarm"}}
+{"at":"2026-11-21T09:00:01Z","plan":"p2","event":"ended","outcome":"done"}
+"#;
+    for (journal, is_reported) in [(old.to_owned(), true), ([old, next].concat(), false)] {
+        std::fs::write(directory.join("c1c1.jsonl"), journal).unwrap();
+        let output = job.expect_exit(0, &["defrag", "--dry-run"]).await;
+        assert_eq!(output.err.contains("Roll"), is_reported, "{}", output.all());
+    }
+}
+
 #[tokio::test]
 async fn journal_has_one_writer_and_shows_interrupted_operation() {
     let directory = tempfile::tempdir().unwrap();

@@ -163,6 +163,8 @@ fn interruption_warning(history: &OperationHistory, resume_key: &str) -> Option<
     };
     let next = if open.is_perf_check() {
         "its keys expire by themselves".to_owned()
+    } else if open.request.is_none() {
+        dispatch::OTHER_VERSION.to_owned()
     } else {
         format!("the dashboard can resume it ({resume_key})")
     };
@@ -334,20 +336,22 @@ mod tests {
     use crate::ops::journal::history::PastOperation;
 
     #[test]
-    fn interrupted_operation_is_reported_even_if_it_may_belong_to_another_cluster() {
-        for (is_record_missing, warning) in [
-            (false, "Roll was interrupted after step 0 of 0; the dashboard can resume it (o)"),
-            (
-                true,
-                "Roll was interrupted after step 0 of 0, here or on another cluster with the same id; if \
-                 it was this cluster, the dashboard can resume it (o)",
-            ),
-        ] {
-            let past = PastOperation { title: "Roll".into(), is_record_missing, ..PastOperation::default() };
+    fn interrupted_operation_is_reported_even_if_it_may_not_be_resumable() {
+        let mut warnings = Vec::new();
+        for (request, is_record_missing) in
+            [(Some(PlanRequest::Disarm), false), (Some(PlanRequest::Disarm), true), (None, false)]
+        {
+            let past = PastOperation {
+                title: "Roll".into(),
+                request,
+                is_record_missing,
+                ..PastOperation::default()
+            };
             let mut history = OperationHistory { operations: vec![past], ..OperationHistory::default() };
-            assert_eq!(interruption_warning(&history, "o").as_deref(), Some(warning));
+            warnings.push(interruption_warning(&history, "o").unwrap());
             history.lock_holder = Some("it still runs".into());
             assert_eq!(interruption_warning(&history, "o"), None);
         }
+        insta::assert_snapshot!(warnings.join("\n"));
     }
 }
