@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn missing_contexts_error_names_the_config_file() {
         let error = contexts("theme = \"dark\"\n", &[], &[]).unwrap_err();
-        assert!(error.contains("/c.toml has no context") && error.contains("[contexts.NAME]"), "{error}");
+        assert!(error.contains("/c.toml") && error.contains("[contexts.NAME]"), "{error}");
         let nowhere = load_contexts(&Inputs {
             flags: Flags::new(),
             context: None,

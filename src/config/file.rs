@@ -211,9 +211,9 @@ mod tests {
     fn error_names_line_and_solution() {
         for (text, line, words) in [
             ("a = \n", 1, ""),
-            ("\nendpoint = \"x\"\n", 2, "did you mean \"endpoints\""),
+            ("\nendpoint = \"x\"\n", 2, "\"endpoints\""),
             ("version = 2\n", 1, "version"),
-            ("[contexts.a]\nendpoints = [\"x\"]\nthem = 1\n", 3, "did you mean \"theme\""),
+            ("[contexts.a]\nendpoints = [\"x\"]\nthem = 1\n", 3, "\"theme\""),
             ("password = \"x\"\n", 1, "password_file"),
             ("interval = 1.5\n", 1, "interval"),
             ("contexts = 3\n", 1, "contexts"),

@@ -106,6 +106,12 @@ mod tests {
     fn file_has_no_name_and_needs_free_space() {
         let directories = TempDirectories::Named("/var/tmp".into());
         assert_eq!(directories.create_file(Bytes(1)).unwrap().1.metadata().unwrap().nlink(), 0);
-        assert!(directories.create_file(Bytes(1 << 60)).unwrap_err().to_string().contains("must stay free"));
+        assert!(
+            directories
+                .create_file(Bytes(1 << 60))
+                .unwrap_err()
+                .to_string()
+                .contains(&Bytes(1 << 60).to_string())
+        );
     }
 }

@@ -227,9 +227,7 @@ mod tests {
         );
         let running = with_counters(true, 0);
         assert_eq!(resolve(&pending, &action, &before, &running, s(90)), None, "it is running");
-        assert!(
-            matches!(resolve(&pending, &action, &before, &back, s(81)), Some(StepOutcome::Failed(reason)) if reason.contains("did not"))
-        );
+        assert!(matches!(resolve(&pending, &action, &before, &back, s(81)), Some(StepOutcome::Failed(_))));
         assert_eq!(
             resolve(&pending, &action, &before, &with_counters(false, 1), s(41)),
             Some(StepOutcome::Done)

@@ -298,7 +298,7 @@ mod tests {
         };
         let json = serde_json::to_value(run.report()).unwrap();
         assert_eq!(json["journal_error"], "disk full");
-        assert_eq!(json["title"], "Rolling defragmentation of prod-eu1");
+        assert_eq!(json["title"], run.plan.as_ref().unwrap().title.to_string());
         for field in ["/skipped/0", "/checks/0/line", "/steps/0/title", "/steps/0/reason", "/steps/0/note"] {
             assert_eq!(*json.pointer(field).unwrap(), text.to_string(), "{field}");
         }

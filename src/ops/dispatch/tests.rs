@@ -1,6 +1,7 @@
 use std::sync::Arc;
 
 use super::*;
+use crate::model::Part;
 use crate::model::metrics::Histogram;
 use crate::model::{Alarm, AlarmKind, Bytes, MemberId, MemberState, Revision};
 use crate::ops::operations::compact::is_in_use_updated;
@@ -33,7 +34,7 @@ fn defragmentation_needs_healthy_voters() {
     assert_eq!(check_before(cluster(), &action, &view), Met);
     let hung = with_state(healthy(3), 2, MemberState::Hung, "accepts TCP");
     assert!(
-        matches!(check_before(cluster(), &action, &hung), NotYet(r) if r.reason == "m3 is hung: accepts TCP")
+        matches!(check_before(cluster(), &action, &hung), NotYet(r) if r.reason.contains("m3") && r.reason.parts().contains(&Part::Value("accepts TCP".into())))
     );
     let mut lagging = healthy(3);
     lagging.members[0].lag = Some(MAX_LAG + 1);
@@ -93,7 +94,7 @@ fn one_voter_of_five_may_be_down_but_not_two() {
         assert_ne!(check(&with_state(healthy(4), 3, state, "down")), Met, "three of four are the quorum");
     }
     let other = with_state(healthy(5), 4, MemberState::Defragmenting, "by another client");
-    assert!(matches!(check(&other), NotYet(refusal) if refusal.reason.contains("m5 is defragmenting")));
+    assert!(matches!(check(&other), NotYet(refusal) if refusal.reason.contains("m5")));
     assert!(
         matches!(check(&with_state(healthy(5), 1, MemberState::Hung, "")), NotYet(_)),
         "the member itself"
@@ -105,7 +106,7 @@ fn defragmentation_waits_for_snapshot_of_its_member() {
     let mut view = healthy(3);
     view.members[1].metrics_mut().snapshots_started = Some(1);
     let check = |i: usize| check_before(cluster(), &StepAction::Defragment { member: id(&view, i) }, &view);
-    assert!(matches!(check(1), NotYet(refusal) if refusal.reason == "a snapshot of m2 is being saved"));
+    assert!(matches!(check(1), NotYet(refusal) if refusal.reason.contains("m2")));
     assert_eq!(check(2), Met);
 }
 
@@ -249,8 +250,8 @@ fn hidden_leader_is_named_only_if_no_follower_is_missing() {
             let NotYet(refusal) = can_defragment(&view, id(&view, 0), &confirmed) else {
                 panic!("it does not wait")
             };
-            let expected = format!("no sign of life from {} yet", view.members[missing].label());
-            assert!(refusal.to_string().starts_with(&expected), "{refusal}");
+            let named: Vec<_> = refusal.reason.members().map(|m| m.name.clone()).collect();
+            assert_eq!(named, [view.members[missing].label()], "{refusal}");
             confirmed.push(id(&view, missing));
         }
     }
@@ -264,5 +265,8 @@ fn removal_of_a_dead_voter_names_the_voter_with_an_unknown_lag() {
     view.members[2].status = None;
     let change = crate::ops::operations::member::MemberChange::RemoveMember { member: id(&view, 1) };
     let found = crate::ops::operations::member::checks::check_before(cluster(), &view, &change);
-    assert!(matches!(&found, NotYet(refusal) if refusal.reason == "the lag of m3 is unknown"), "{found:?}");
+    assert!(
+        matches!(&found, NotYet(refusal) if refusal.reason.contains("m3") && !refusal.reason.contains("m2")),
+        "{found:?}"
+    );
 }

@@ -167,8 +167,9 @@ mod tests {
         let member = view.leader.unwrap();
         let after = Duration::from_secs(3);
         let sent = LateMoveState::Sent { after, error: Some(EtcdError::Timeout { after }) };
-        assert!(sent.describe(member, after, &view).starts_with("leader not moved (the move failed"));
+        assert!(sent.describe(member, after, &view).contains(&EtcdError::Timeout { after }.to_string()));
         view.leader = view.members[2].id;
-        assert_eq!(sent.describe(member, after, &view), "leader moved to m3 after 3.0 s");
+        let note = sent.describe(member, after, &view);
+        assert!(note.contains("m3") && note.contains("3.0 s"), "{note}");
     }
 }

@@ -215,8 +215,7 @@ mod tests {
     #[test]
     fn documented_value_is_read_also_with_unknown_fields() {
         let value = LockValue::parse(documented_value());
-        let expected = "Rolling defragmentation of prod by alice on cp1, process 7, since 07:59:00 UTC";
-        assert_eq!(value.to_string(), expected);
+        insta::assert_snapshot!(value.to_string());
         assert!(value.is_from_snapshot(ClusterId(1)));
         assert!(!value.is_from_snapshot(ClusterId(0x8cd2_d2c3_2166_4890)));
         assert_eq!(LockValue::parse(&documented_value().replace('{', r#"{"later":1,"#)), value);
@@ -243,17 +242,18 @@ mod tests {
     fn value_that_cannot_be_read_has_no_holder() {
         let valid = documented_value();
         for (value, expected) in [
-            (String::new(), "says \"\""),
-            ("by hand".into(), "says \"by hand\""),
-            ("[".repeat(10_000), "says \"[[["),
-            (r#"{"version":1}"#.into(), "an unknown process"),
-            (valid.replace(r#""version": 1"#, r#""version": 0"#), "an unknown process"),
-            (valid.replace(r#""version": 1"#, r#""version": 2"#), "has version 2"),
-            (valid.replace("alice", &"x".repeat(MAX_VALUE_BYTES)), "too long"),
+            (String::new(), None),
+            ("by hand".into(), None),
+            ("[".repeat(10_000), None),
+            (r#"{"version":1}"#.into(), None),
+            (valid.replace(r#""version": 1"#, r#""version": 0"#), None),
+            (valid.replace(r#""version": 1"#, r#""version": 2"#), Some(LockValue::NewerVersion(2))),
+            (valid.replace("alice", &"x".repeat(MAX_VALUE_BYTES)), Some(LockValue::TooLong)),
         ] {
+            let quoted = LockValue::Foreign(shortened(&printable(&value), MAX_QUOTED_CHARS));
             let value = LockValue::parse(&value);
             assert!(value.holder().is_none() && !value.is_from_snapshot(ClusterId(1)), "{value}");
-            assert!(value.to_string().contains(expected), "{value}");
+            assert_eq!(value, expected.unwrap_or(quoted));
         }
     }
 

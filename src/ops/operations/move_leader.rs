@@ -178,7 +178,17 @@ mod tests {
         view.members[1].status_at = None;
         let request = PlanRequest::MoveLeader { to: view.members[1].id.unwrap() };
         let plan = crate::testing::defrag_plan(&view, &request);
-        assert!(plan.blocking_checks().any(|line| line.starts_with("m2 is hung")), "{:?}", plan.checks);
-        assert!(plan.checks.iter().any(|c| c.line == "the lag of m2 is unknown"), "{:?}", plan.checks);
+        assert!(
+            plan.blocking_checks().any(|line| line.contains(&view.members[1].describe_state().to_string())),
+            "{:?}",
+            plan.checks
+        );
+        assert!(
+            plan.checks
+                .iter()
+                .any(|c| c.result == crate::ops::plan::CheckResult::Warn && c.line.contains("m2")),
+            "{:?}",
+            plan.checks
+        );
     }
 }

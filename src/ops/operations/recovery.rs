@@ -222,9 +222,11 @@ mod tests {
     fn corrupt_is_disarmed_first_and_nospace_stays_until_recovery() {
         let both = with_alarms(healthy(3), &[AlarmKind::NoSpace, AlarmKind::Corrupt]);
         let disarm = plan_for(&PlanRequest::Disarm, &both);
-        let alarms: Vec<_> = disarm.steps.iter().map(|s| s.title.to_string()).collect();
-        assert_eq!((alarms, disarm.blocking_checks().count()), (vec!["disarm CORRUPT of m1".to_owned()], 0));
-        assert!(disarm.skipped.iter().any(|s| s.starts_with("NOSPACE")), "{:?}", disarm.skipped);
+        let [step] = &disarm.steps[..] else { panic!("{:?}", disarm.steps) };
+        let StepAction::Disarm { alarm, member, .. } = step.action else { panic!("{step:?}") };
+        assert_eq!((alarm, member), (AlarmKind::Corrupt, both.members[0].id));
+        assert_eq!(disarm.blocking_checks().count(), 0);
+        assert!(disarm.skipped.iter().any(|s| s.contains("NOSPACE")), "{:?}", disarm.skipped);
         let refused = plan_for(&RECOVER, &both);
         assert!(refused.blocking_checks().any(|b| b.contains("; disarm CORRUPT")), "{:?}", refused.checks);
         assert_eq!(
@@ -251,11 +253,18 @@ mod tests {
             status.db_size = Some(Bytes(18 << 20));
             status.db_quota = Some(Bytes(if i == 1 { 16 << 20 } else { 2 << 30 }));
         }
-        let warned =
-            |plan: &Plan| plan.checks.iter().any(|c| c.line.starts_with("the quota of m2 is 16 MiB"));
+        let warned = |plan: &Plan| {
+            plan.checks
+                .iter()
+                .any(|c| c.line.contains("m2") && c.line.contains("16 MiB") && c.line.contains("2.00 GiB"))
+        };
         assert!(warned(&plan_for(&RECOVER, &view)));
         let disarm = plan_for(&PlanRequest::Disarm, &view);
-        assert!(disarm.blocking_checks().any(|b| b.contains("set --quota-backend-bytes of m2 to 2.00 GiB")));
+        assert!(
+            disarm
+                .blocking_checks()
+                .any(|b| ["--quota-backend-bytes", "m2", "2.00 GiB"].iter().all(|value| b.contains(value)))
+        );
         for status in view.members.iter_mut().filter_map(|m| m.status.as_mut()) {
             status.db_quota = Some(Bytes(16 << 20));
         }
@@ -311,14 +320,11 @@ mod tests {
             );
             plan.blocking_checks().next().map(ToString::to_string)
         };
-        for (revisions, advice) in [
-            (60, "revision: etcdtop recover nospace; if that frees too little, delete keys"),
-            // A single deletion since the last compaction.
-            (1, "revision: etcdtop recover nospace; if that"),
-            (0, "delete keys, or raise --quota-backend-bytes"),
-        ] {
+        // With 1, there was a single deletion since the last compaction.
+        for revisions in [60, 1, 0] {
             let refused = refusal(revisions, 1_000).unwrap();
-            assert!(refused.contains(advice), "{revisions}: {refused}");
+            assert_eq!(refused.contains("etcdtop recover nospace"), revisions > 0, "{refused}");
+            assert!(refused.contains("--quota-backend-bytes"), "{refused}");
         }
         // The command that it proposes has a compaction, so that it can help.
         assert_eq!([refusal(60, 0), refusal(1, 0)], [None, None]);
@@ -337,9 +343,7 @@ mod tests {
             view.members[0].metrics_mut().compactions = compactions;
             let plan = plan_for(&RECOVER, &view);
             assert_eq!(plan.blocking_checks().count(), blocks, "{compactions:?}");
-            assert!(
-                plan.checks.iter().any(|check| check.line.contains("revision: etcdtop recover nospace;"))
-            );
+            assert!(plan.checks.iter().any(|check| check.line.contains("etcdtop recover nospace")));
         }
     }
 
@@ -355,9 +359,7 @@ mod tests {
             plan.steps.iter().filter(|s| matches!(s.action, StepAction::Defragment { .. })).count(),
             4
         );
-        let warned =
-            |text| plan.checks.iter().any(|c| c.result == CheckResult::Warn && c.line.contains(text));
-        assert!(warned("no response from m5, so its db is assumed"));
-        assert!(warned("m5 refuses connections (4 of 5 voters healthy)"));
+        let warnings = plan.checks.iter().filter(|c| c.result == CheckResult::Warn && c.line.contains("m5"));
+        insta::assert_snapshot!(itertools::join(warnings.map(|c| &c.line), "\n"));
     }
 }

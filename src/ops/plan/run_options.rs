@@ -146,19 +146,18 @@ mod tests {
 
     #[test]
     fn wrong_window_is_an_error_with_reason() {
-        for (text, reason) in [
-            ("", "has no -"),
-            ("02:00", "has no -"),
-            ("2-4", "start is not a time"),
-            ("02:00-25:00", "end is not a time"),
-            ("02:60-04:00", "start is not a time"),
-            ("+2:00-04:00", "start is not a time"),
-            ("02:00-02:00", "are equal"),
-            ("02:00-04:00+01", "end is not a time"),
-        ] {
-            let error = TimeWindow::parse(text).unwrap_err().to_string();
-            assert!(error.contains(reason) && error.contains("02:00-04:00Z"), "{text:?}: {error}");
-        }
+        let texts = [
+            "",
+            "02:00",
+            "2-4",
+            "02:00-25:00",
+            "02:60-04:00",
+            "+2:00-04:00",
+            "02:00-02:00",
+            "02:00-04:00+01",
+        ];
+        let errors = texts.map(|text| format!("{text:?}: {}", TimeWindow::parse(text).unwrap_err()));
+        insta::assert_snapshot!(errors.join("\n"));
         assert_eq!(TimeWindow::parse(" 2:00-4:05Z").unwrap().to_string(), "02:00-04:05Z");
     }
 }

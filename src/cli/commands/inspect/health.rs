@@ -246,24 +246,15 @@ mod tests {
             headline: kind.as_str().to_owned(),
             reason: reason.into(),
         };
-        for (members, verdict, first) in [
-            ([true, true], verdict(VerdictKind::Healthy, ""), "HEALTHY"),
-            ([true, false], verdict(VerdictKind::Degraded, "m1 is hung"), "DEGRADED: m1 is hung"),
-            (
-                [false, false],
-                verdict(VerdictKind::Healthy, ""),
-                "no read succeeds: linearizable read: permission denied",
-            ),
-            (
-                [false, true],
-                verdict(VerdictKind::Warning, "x"),
-                "reads fail on 1 of 2 members: linearizable read: permission denied",
-            ),
-        ] {
-            let members = members.map(member).into();
-            let text = Health { verdict, members }.format_table(None);
-            assert_eq!(text.lines().next(), Some(first), "{text}");
-            assert!(text.contains("NAME  ENDPOINT"), "{text}");
-        }
+        let cases = [
+            ([true, true], verdict(VerdictKind::Healthy, "")),
+            ([true, false], verdict(VerdictKind::Degraded, "m1 is hung")),
+            ([false, false], verdict(VerdictKind::Healthy, "")),
+            ([false, true], verdict(VerdictKind::Warning, "x")),
+        ];
+        let outputs = cases.map(|(members, verdict)| {
+            Health { verdict, members: members.map(member).into() }.format_table(None)
+        });
+        insta::assert_snapshot!(outputs.join("\n"));
     }
 }

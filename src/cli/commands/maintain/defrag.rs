@@ -129,6 +129,6 @@ mod tests {
         assert_eq!(members_of_endpoints(&view, &typed).unwrap(), ids);
         view.members[2].id = None;
         let refused = members_of_endpoints(&view, &typed).unwrap_err().to_string();
-        assert!(refused.contains(&format!("{} is hung", view.members[2].label())), "{refused}");
+        assert!(refused.contains(&view.members[2].describe_state().to_string()), "{refused}");
     }
 }

@@ -33,7 +33,11 @@ fn leader_is_defragmented_although_its_automatic_move_fails() {
     });
     let (end, log, events) = run_plan(&request, view, vec![(1, SimFault::RefusedCall)]);
     assert_eq!((end, log.defragmented), (OperationOutcome::Done, vec![0]));
-    assert!(format!("{events:?}").contains("leader not moved (its stall was short)"), "{events:?}");
+    let note = events.iter().rev().find_map(|event| match event {
+        OperationEvent::StepEnded { stats, .. } => stats.note.as_ref(),
+        _ => None,
+    });
+    insta::assert_snapshot!(note.unwrap().to_string());
 }
 
 #[test]

@@ -7,6 +7,7 @@ use proptest::collection::vec;
 use super::sim::SimJournal;
 use super::*;
 use crate::model::{MemberId, MemberView};
+use crate::ops::operations::member::checks::LearnerState;
 use crate::ops::operations::member::{MemberChange, MemberRequest, NewMember};
 use crate::ops::outcome::StepStats;
 use crate::ops::plan::CheckResult;
@@ -237,9 +238,10 @@ fn replacement_of_the_leader_survives_lost_responses_and_waits_for_hours() {
     let request = replace_request(&sim.view.members[0]);
     assert_eq!(sim.run(&request), Some(OperationOutcome::Done));
     assert_eq!(sim.changes, ["remove member", "add learner", "promote"]);
-    assert_eq!(sim.waits.iter().filter(|line| line.contains("never started")).count(), 1);
+    let never_started = LearnerState::NeverStarted.describe().to_string();
+    assert_eq!(sim.waits.iter().filter(|line| line.contains(&never_started)).count(), 1);
     assert!(
-        sim.waits.iter().any(|line| line.ends_with("4,000 entries, 1,000/s, ~4 s left")),
+        sim.waits.iter().any(|line| ["4,000", "1,000/s", "4 s"].iter().all(|value| line.contains(value))),
         "{:?}",
         sim.waits
     );
@@ -278,7 +280,7 @@ fn learner_with_a_constant_lag_is_reported_once() {
         MemberSim { view: healthy(3), stalled_until: Duration::from_secs(600), ..MemberSim::default() };
     let request = replace_request(&sim.view.members[2]);
     assert_eq!(sim.run(&request), Some(OperationOutcome::Done));
-    assert_eq!(sim.waits.iter().filter(|line| line.contains("does not shrink")).count(), 1);
+    insta::assert_snapshot!(itertools::join(&sim.waits, "\n"));
 }
 
 /// `--yes` confirms only a removal without a warning.
@@ -309,7 +311,10 @@ fn resumed_plan_does_not_ask_to_move_the_data_of_a_started_learner() {
     assert!(defrag_plan(&view, &request).instructions.is_empty());
     view.members[2].name = "".into();
     view.members[2].state = MemberState::Unstarted;
-    assert!(defrag_plan(&view, &request).instructions[0].to_string().contains("move its data"));
+    assert!(
+        itertools::join(defrag_plan(&view, &request).instructions, " ")
+            .contains("--initial-cluster-state=existing")
+    );
 }
 
 #[test]

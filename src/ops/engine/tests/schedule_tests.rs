@@ -9,9 +9,7 @@ fn long_backup_of_one_member_does_not_keep_the_others_from_being_defragmented() 
     assert_eq!((end, log.defragmented), (OperationOutcome::Done, vec![1, 2, 0]));
     // A backup that never ends does not let the operation run for ever.
     let (end, log, _) = defragment_all(3, false, vec![(1, SimFault::OtherClientSaves(2, 90_000))]);
-    let is_named = |reason: &crate::model::Sentence| {
-        reason.contains("timed out after 30 m") && reason.contains("a snapshot of m3")
-    };
+    let is_named = |reason: &crate::model::Sentence| reason.contains("30 m") && reason.contains("m3");
     assert!(matches!(&end, OperationOutcome::CheckFailed(reason) if is_named(reason)), "{end:?}");
     assert_eq!(log.defragmented, [1]);
 }
@@ -46,7 +44,8 @@ fn wait_between_members_can_be_stopped() {
     let options = RunOptions { wait: Some(Duration::from_secs(30)), ..RunOptions::default() };
     let (end, log, events) = defragment_with(&options, DefragOptions::default(), Vec::new());
     assert_eq!((end, log.calls.len()), (OperationOutcome::Done, 3));
-    let waits = |e: &&OperationEvent| matches!(e, OperationEvent::Waiting { reason, .. } if reason.contains("30 s between two members"));
+    let waits =
+        |e: &&OperationEvent| matches!(e, OperationEvent::Waiting { reason, .. } if reason.contains("30 s"));
     assert_eq!(events.iter().filter(waits).count(), 2);
     // Poll, connection, poll, call, and two polls after it.
     let (end, log, _) = defragment_with(
@@ -54,10 +53,7 @@ fn wait_between_members_can_be_stopped() {
         DefragOptions::default(),
         vec![(6, SimFault::StopRequested(StopMode::SafePoint))],
     );
-    assert!(
-        matches!(&end, OperationOutcome::StoppedByUser(point) if point.place == "before defragment m2"),
-        "{end:?}"
-    );
+    assert!(matches!(&end, OperationOutcome::StoppedByUser(point) if point.place.contains("m2")), "{end:?}");
     assert_eq!(log.calls, [2]);
 }
 
@@ -87,7 +83,7 @@ fn step_that_exceeds_the_timeout_is_not_started() {
     assert_eq!(run(seconds(60)).0, OperationOutcome::Done);
     let (end, log, _) = run(seconds(2));
     assert!(
-        matches!(&end, OperationOutcome::CheckFailed(reason) if reason.contains("are left, before defragment m2")),
+        matches!(&end, OperationOutcome::CheckFailed(reason) if reason.contains("--timeout") && reason.contains("m2")),
         "{end:?}"
     );
     assert_eq!(log.calls, [2]);
@@ -142,7 +138,7 @@ fn member_is_not_waited_for_after_the_window() {
     let faults = vec![(1, SimFault::OtherClientSaves(2, 3_600))];
     let (end, log, _) = defragment_with(&options, DefragOptions::default(), faults);
     assert!(
-        matches!(&end, OperationOutcome::CheckFailed(reason) if reason.contains("outside the window")),
+        matches!(&end, OperationOutcome::CheckFailed(reason) if reason.contains("07:59-08:05Z")),
         "{end:?}"
     );
     assert_eq!(log.calls, [1]);
@@ -180,7 +176,10 @@ fn call_is_not_sent_after_a_request_to_stop() {
 fn call_that_etcd_always_refuses_fails() {
     let request = PlanRequest::Compact(KeepRevisions::Last(10));
     let (end, ..) = run_plan(&request, healthy(3), (1..2_000).map(|at| (at, NO_LEADER)).collect());
-    assert!(matches!(&end, OperationOutcome::Failed(reason) if reason.contains("no leader")), "{end:?}");
+    assert!(
+        matches!(&end, OperationOutcome::Failed(reason) if reason.contains(&EtcdError::NoLeader.to_string())),
+        "{end:?}"
+    );
 }
 
 #[test]

@@ -4,6 +4,7 @@ use crate::model::{AlarmKind, ClusterEvidence, Revision};
 use crate::ops::dispatch::remaining_request;
 use crate::ops::operations::defrag::DefragOptions;
 use crate::ops::operations::member::{MemberChange, MemberRequest, NewMember};
+use crate::ops::plan::planner::PlanError;
 use crate::ops::plan::run_options::Permille;
 use crate::ops::table::KeepRevisions;
 use crate::testing::{healthy, replace_request};
@@ -77,7 +78,7 @@ fn journal_lines_are_matched_to_steps_by_action() {
         panic!("{open:?}")
     };
     assert_eq!(members, [a, c]);
-    assert_eq!(open.describe_position(), "after step 2 of 4");
+    insta::assert_snapshot!(open.describe_position().to_string());
 }
 
 #[test]
@@ -94,7 +95,7 @@ fn operation_of_a_later_version_is_interrupted_in_its_step() {
     }
     let past = &read_journal(&view, &journal).operations[0];
     assert!(past.is_interrupted() && past.request.is_none());
-    assert!(past.describe_position().starts_with("in step 2 of 3, defragment"));
+    assert_eq!((past.interrupted_step().unwrap().0, past.steps.len()), (2, 3));
 }
 
 #[test]
@@ -102,7 +103,7 @@ fn position_is_in_a_step_that_ended_without_success() {
     let end = Some(StepOutcome::Failed("cancelled".into()));
     let step = PastStep { title: "save".into(), is_started: true, end, ..PastStep::default() };
     let past = PastOperation { steps: vec![step], ..PastOperation::default() };
-    assert_eq!(past.describe_position(), "in step 1 of 1, save");
+    assert!(past.describe_position().contains("save"));
 }
 
 #[test]
@@ -196,12 +197,10 @@ fn nothing_is_left_if_the_goal_is_reached() {
     let moved = past(PlanRequest::MoveLeader { to }, StepAction::MoveLeader { from: to, to });
     assert!(remaining_request(&moved, &[], &view).is_ok());
     view.leader = Some(to);
-    assert_eq!(remaining_request(&moved, &[], &view).unwrap_err().to_string(), "m2 is already the leader");
+    assert!(matches!(remaining_request(&moved, &[], &view), Err(PlanError::NothingToDo(_))));
     let revision = view.compact_revision.unwrap();
     let compacted = past(PlanRequest::Compact(KeepRevisions::Last(5)), StepAction::Compact { revision });
-    assert!(
-        remaining_request(&compacted, &[], &view).unwrap_err().to_string().contains("is already compacted")
-    );
+    assert!(matches!(remaining_request(&compacted, &[], &view), Err(PlanError::NothingToDo(_))));
     view.compact_revision = None;
     assert_eq!(
         remaining_request(&compacted, &[], &view),

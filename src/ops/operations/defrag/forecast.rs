@@ -197,17 +197,18 @@ mod tests {
             Defragmentation { from: past(Log, 168, 0, None).to, ..past(Metrics, 0, 30_000, None) };
         let failed = Defragmentation { state: DefragmentationState::Unfinished, ..past(Log, 1, 5_000, None) };
         for (past, slow_sync, expected) in [
-            (vec![], None, "10 to 40 s, by its size"),
-            (vec![yesterday], None, "about 16 s, from journal"),
-            (vec![yesterday, failed], None, "about 16 s, from journal"),
-            (vec![yesterday, past(Log, 1, 7_000, Some(2_000))], None, "about 7 s, from its log"),
-            (vec![yesterday, this_week], None, "about 30 s, from metrics"),
-            (vec![this_week, past(Journal, 0, 4_000, Some(2_000))], None, "about 4 s, from journal"),
-            (vec![past(Journal, 1, 15, Some(1))], None, "10 to 40 s, by its size"),
-            (vec![past(Metrics, 1, 15, None)], None, "10 to 40 s, by its size"),
-            (vec![yesterday], Some(Duration::from_millis(500)), "43 to 173 s, slow disk"),
+            (vec![], None, (20, ForecastSource::Size)),
+            (vec![yesterday], None, (16, ForecastSource::Journal)),
+            (vec![yesterday, failed], None, (16, ForecastSource::Journal)),
+            (vec![yesterday, past(Log, 1, 7_000, Some(2_000))], None, (7, ForecastSource::Log)),
+            (vec![yesterday, this_week], None, (30, ForecastSource::Metrics)),
+            (vec![this_week, past(Journal, 0, 4_000, Some(2_000))], None, (4, ForecastSource::Journal)),
+            (vec![past(Journal, 1, 15, Some(1))], None, (20, ForecastSource::Size)),
+            (vec![past(Metrics, 1, 15, None)], None, (20, ForecastSource::Size)),
+            (vec![yesterday], Some(Duration::from_millis(500)), (86, ForecastSource::SlowDisk)),
         ] {
-            assert_eq!(StallForecast::new(&member(2_000), &past, slow_sync).to_string(), expected);
+            let forecast = StallForecast::new(&member(2_000), &past, slow_sync);
+            assert_eq!((forecast.time.as_secs(), forecast.source), expected);
         }
     }
 

@@ -484,11 +484,8 @@ mod tests {
             let options =
                 DefragOptions { members: Vec::from_iter(view.members[1].id), ..DefragOptions::default() };
             let plan = defrag_plan(&view, &PlanRequest::Defragment(options));
-            assert_eq!(plan.title, "Defragmentation of m2");
-            assert_eq!(
-                crate::ops::dispatch::dialog_title(&plan),
-                format!("Defragment m2 of {}", plan.cluster_name)
-            );
+            assert_eq!(plan.title.members().join(","), "m2");
+            assert!(crate::ops::dispatch::dialog_title(&plan).contains("m2"));
         }
     }
 
@@ -502,7 +499,7 @@ mod tests {
         };
         let named = plan(vec![id(3), id(4)], Vec::new());
         assert_eq!((named.steps.len(), named.blocking_checks().count()), (1, 0), "{:?}", named.checks);
-        assert_eq!(named.skipped, ["m5 refuses connections: it cannot be defragmented now"]);
+        assert_eq!(named.skipped.iter().flat_map(Sentence::members).join(","), "m5");
         assert!(named.missing[0].starts_with(&named.skipped[0].to_string()), "{:?}", named.missing);
         for left_out in [plan(vec![id(3), id(4)], vec![id(4)]), plan(Vec::new(), Vec::new())] {
             assert!(left_out.missing.is_empty(), "{:?}", left_out.missing);
@@ -528,7 +525,8 @@ mod tests {
         defrag_plan(evidence, request)
             .checks
             .iter()
-            .find(|c| c.line.starts_with("the disk of m1"))
+            // Only the check of a disk has the name of a member and a size.
+            .find(|c| c.line.contains("m1") && c.line.contains("MiB"))
             .map(|c| c.result)
     }
 

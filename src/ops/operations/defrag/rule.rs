@@ -279,23 +279,22 @@ mod tests {
 
     #[test]
     fn wrong_rule_is_an_error_with_reason() {
-        for (text, reason) in [
-            ("", "missing"),
-            ("dbSize >", "missing"),
-            ("dbSize dbQuota", "operator"),
-            ("(dbSize > 1", ")"),
-            ("dbsize > 1", "unknown word \"dbsize\""),
-            ("1 > 2 ; rm", "operator"),
-            ("dbSize - dbSizeInUse", "a comparison is missing"),
-            ("(dbSizeFree)", "a comparison is missing"),
-            ("dbQuotaUsage > 0.8 || dbSizeFree", "mixed"),
-            ("dbSize > dbQuota > 1", "mixed"),
-            ("!dbSize", "! needs a condition"),
-            ("-(dbSize > 1) < 0", "- needs a number"),
-        ] {
-            let error = DefragRule::parse(text).unwrap_err().to_string();
-            assert!(error.contains(reason), "{text:?}: {error}");
-        }
+        let texts = [
+            "",
+            "dbSize >",
+            "dbSize dbQuota",
+            "(dbSize > 1",
+            "dbsize > 1",
+            "1 > 2 ; rm",
+            "dbSize - dbSizeInUse",
+            "(dbSizeFree)",
+            "dbQuotaUsage > 0.8 || dbSizeFree",
+            "dbSize > dbQuota > 1",
+            "!dbSize",
+            "-(dbSize > 1) < 0",
+        ];
+        let errors = texts.map(|text| format!("{text:?}: {}", DefragRule::parse(text).unwrap_err().reason));
+        insta::assert_snapshot!(errors.join("\n"));
         assert!(DefragRule::parse(&"(".repeat(100_000)).is_err());
         assert!(DefragRule::parse(&"!".repeat(100_000)).is_err());
         assert!(DefragRule::parse(&("true||".repeat(100_000) + "true")).is_err());

@@ -417,9 +417,9 @@ mod tests {
             view.members[2].learner = is_learner;
             let refusal = format!("{:?}", can_add(&view, &["http://m4:2380".into()]));
             assert!(refusal.contains(command), "{refusal}");
-            assert_eq!(refusal.contains("remove"), refusal.contains("if it is gone for good"));
+            assert_eq!(refusal.contains("member remove"), command.contains("remove"), "{refusal}");
             view.members[2].has_peers = Some(true);
-            assert!(!format!("{:?}", can_add(&view, &["http://m4:2380".into()])).contains("remove"));
+            assert!(!format!("{:?}", can_add(&view, &["http://m4:2380".into()])).contains("member remove"));
         }
     }
 }

@@ -203,7 +203,10 @@ mod tests {
             verify: VerifyLevel::Full,
         };
         let plan = plan(&request, &input).unwrap();
-        let warns = plan.checks.iter().any(|c| c.line.contains("has different data"));
+        let warns = plan
+            .checks
+            .iter()
+            .any(|c| c.result == crate::ops::plan::CheckResult::Warn && c.line.members().next().is_some());
         (plan.steps[0].action.member().unwrap(), warns)
     }
 

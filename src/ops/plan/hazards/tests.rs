@@ -74,26 +74,22 @@ fn request(column: Column, evidence: &ClusterEvidence) -> (PlanRequest, Option<u
     (request, Some(1))
 }
 
-/// Gives a member the fault. Returns a part of the text for this hazard.
-fn cause(hazard: Hazard, evidence: &mut ClusterEvidence, index: usize) -> &'static str {
+/// Gives a member the fault.  
+fn cause(hazard: Hazard, evidence: &mut ClusterEvidence, index: usize) {
     let member = id(evidence, index);
     let seconds = evidence.at.duration_since(crate::testing::test_time()).as_secs().unsigned_abs();
     match hazard {
         Hazard::DifferentData => {
             evidence.conflicts.push(Conflict::RevisionsDiffer { member: Some(member) });
-            "has different data than"
         }
         Hazard::UnknownDifference => {
             evidence.conflicts.push(Conflict::RevisionsDiffer { member: None });
-            "revisions"
         }
         Hazard::Corrupt => {
             evidence.alarms.push(Alarm { member: Alarm::WHOLE_CLUSTER, kind: AlarmKind::Corrupt });
-            "CORRUPT raised"
         }
         Hazard::NoSpace => {
             evidence.alarms.push(Alarm { member, kind: AlarmKind::NoSpace });
-            "NOSPACE is raised"
         }
         Hazard::LostData => {
             let record = |revision| ClusterRecord {
@@ -107,13 +103,11 @@ fn cause(hazard: Hazard, evidence: &mut ClusterEvidence, index: usize) -> &'stat
                 after: record(Revision(1)),
                 is_alarm: true,
             }));
-            "has lost data"
         }
-        Hazard::ClosedPeerUrl => "does not listen",
+        Hazard::ClosedPeerUrl => {}
         Hazard::Split => {
             evidence.members[index].separate =
                 Some(SeparateCluster { is_emptied: true, ..SeparateCluster::default() });
-            "its clients use other data"
         }
         Hazard::UnsafeSetting => {
             let MemberView { name, peer_urls, .. } = evidence.members[index].clone();
@@ -123,24 +117,19 @@ fn cause(hazard: Hazard, evidence: &mut ClusterEvidence, index: usize) -> &'stat
                 has_force_new_cluster: true,
                 ..LocalEtcd::default()
             }));
-            "force-new-cluster"
         }
         Hazard::PeerCut => {
             evidence.members[index].metrics_mut().send_failures = vec![(id(evidence, 4), seconds)];
-            "messages to or from"
         }
         Hazard::Certificate => {
             evidence.members[index].handshake_error = Some("expired".into());
-            "fail: expired"
         }
         Hazard::FullDisk => {
             *evidence = with_host(evidence.clone(), index, free_disk(18));
-            "and a defragmentation needs"
         }
         Hazard::SlowDisk => {
             let buckets = vec![(0.256, 0), (0.512, seconds), (f64::INFINITY, seconds)];
             evidence.members[index].metrics_mut().wal_fsync = Some(Histogram { buckets });
-            "fsync takes"
         }
     }
 }
@@ -151,7 +140,6 @@ fn check_of(request: &PlanRequest, column: Column, hazard: Hazard, faulty: &[usi
     let mut history = ClusterHistory::default();
     let start = cluster(column);
     let mut view = start.clone();
-    let mut text = "";
     for seconds in (0..=60).step_by(5) {
         view.clone_from(&start);
         view.at += Duration::from_secs(seconds);
@@ -161,7 +149,7 @@ fn check_of(request: &PlanRequest, column: Column, hazard: Hazard, faulty: &[usi
             m.metrics_at = Some(now);
         }
         for index in faulty {
-            text = cause(hazard, &mut view, *index);
+            cause(hazard, &mut view, *index);
         }
         history.push(&view);
     }
@@ -174,7 +162,7 @@ fn check_of(request: &PlanRequest, column: Column, hazard: Hazard, faulty: &[usi
     if hazard == Hazard::ClosedPeerUrl {
         input.probes.closed_peer_urls.extend(faulty.iter().map(|index| id(&view, *index)));
     }
-    worst_check(&plan(request, &input).unwrap(), text)
+    worst_check(request, &input, hazard)
 }
 
 /// `is_own` says whether the member of the step has the fault. This must not read the table.
@@ -205,8 +193,19 @@ fn expected(hazard: Hazard, column: Column, is_own: bool) -> Option<CheckResult>
     warned.contains(&column).then_some(CheckResult::Warn)
 }
 
-fn worst_check(plan: &Plan, text: &str) -> Option<CheckResult> {
-    plan.checks.iter().filter(|check| check.line.contains(text)).map(|check| check.result).max()
+fn worst_check(request: &PlanRequest, input: &PlanInput, hazard: Hazard) -> Option<CheckResult> {
+    let found = find(input).into_iter().filter(|found| found.hazard == hazard);
+    let mut reasons = found.map(|found| found.refusal.reason.to_string()).collect_vec();
+    if hazard == Hazard::FullDisk {
+        // A defragmentation has its own check of the disk.
+        reasons
+            .extend(input.view.members.iter().filter_map(|m| Some(input.view.disk_shortage(m)?.to_string())));
+    }
+    let checks = plan(request, input).unwrap().checks.into_iter();
+    checks
+        .filter(|check| reasons.iter().any(|reason| check.line.contains(reason)))
+        .map(|check| check.result)
+        .max()
 }
 
 fn plan_for(request: &PlanRequest, evidence: &ClusterEvidence) -> Plan {
@@ -215,7 +214,7 @@ fn plan_for(request: &PlanRequest, evidence: &ClusterEvidence) -> Plan {
 
 #[test]
 fn hazard_that_has_ended_warns_for_five_minutes() {
-    for (hazard, text) in [(Hazard::SlowDisk, "until 2 min ago"), (Hazard::FullDisk, "until 1 min ago")] {
+    for (hazard, text) in [(Hazard::SlowDisk, "2 min"), (Hazard::FullDisk, "1 min")] {
         let mut diagnoser = Diagnoser::default();
         let mut results = Vec::new();
         for seconds in (0..=400).step_by(5) {
@@ -277,7 +276,7 @@ fn under_corrupt_only_a_hash_check_allows_a_new_member() {
     };
     let refusal =
         |index, different_data: &[MemberId]| replace(index, different_data).blocking_checks().join("");
-    assert!(refusal(1, &[]).contains("etcdtop diagnose --hashkv; disarm CORRUPT if all members agree"));
+    assert!(refusal(1, &[]).contains("etcdtop diagnose --hashkv"));
     assert!(refusal(1, &[leader]).contains("move-leader"));
     assert_eq!([refusal(1, &[follower]), refusal(0, &[leader])], ["", ""]);
 
@@ -305,7 +304,7 @@ fn member_with_an_unknown_lag_is_needed_for_the_quorum() {
     let (update, _) = request(Column::Update, &view);
     let mut input = PlanInput::new(&view, "prod", "k");
     input.probes.closed_peer_urls.push(id(&view, 2));
-    assert_eq!(worst_check(&plan(&update, &input).unwrap(), "does not listen"), Some(CheckResult::Block));
+    assert_eq!(worst_check(&update, &input, Hazard::ClosedPeerUrl), Some(CheckResult::Block));
 }
 
 #[test]

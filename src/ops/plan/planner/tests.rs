@@ -78,13 +78,11 @@ fn replacement_is_refused_with_the_manual_if_the_kind_has_one() {
             Some(manual) => {
                 assert!(blocked.is_some_and(|line| line.ends_with(&manual.to_string())), "{kind}: {plan:?}");
                 assert!(plan.steps.is_empty() && plan.instructions.is_empty(), "{kind}: {plan:?}");
-                assert!(plan.consequences[0].contains("has the newest data"), "{kind}: {plan:?}");
+                let newest = view.describe_newest_member().unwrap().to_string();
+                assert!(plan.consequences[0].contains(&newest), "{kind}: {plan:?}");
                 view.members[2].state = MemberState::Ok;
                 let plan = plan_for(&view, &replace_request(&view.members[2]));
-                assert!(
-                    !plan.consequences.iter().any(|line| line.contains("has the newest data")),
-                    "{kind}: {plan:?}"
-                );
+                assert!(plan.consequences.is_empty(), "{kind}: {plan:?}");
             }
             None => assert!(blocked.is_none() && plan.steps.len() == 3, "{kind}: {plan:?}"),
         }
@@ -105,7 +103,7 @@ fn single_changes_work_on_each_kind_and_warn_of_its_owner() {
             let plan = plan_for(&view, &request);
             assert!(plan.blocking_checks().count() == 0 && !plan.steps.is_empty(), "{kind}: {plan:?}");
             let mut warnings = plan.checks.iter().filter(|check| check.result == CheckResult::Warn);
-            let names_owner = warnings.any(|check| check.line.contains("manages the members"));
+            let names_owner = warnings.any(|check| check.line.starts_with(kind.row().name));
             assert_eq!(names_owner, kind.is_managed(), "{kind}: {plan:?}");
         }
     }
@@ -120,7 +118,8 @@ fn replacement_without_a_quorum_names_the_recovery_that_works_there() {
         }
         view.connection.installation = kind;
         let plan = plan_for(&view, &replace_request(&view.members[2]));
-        let line = plan.blocking_checks().find(|line| line.starts_with("no leader")).unwrap();
+        let outage = view.outage().unwrap().to_string();
+        let line = plan.blocking_checks().find(|line| line.contains(&outage)).unwrap();
         let expected = match kind.row().repairs {
             Repairs::Etcdtop => "etcdtop recover quorum",
             Repairs::Guided { .. } => "snapshot restore",

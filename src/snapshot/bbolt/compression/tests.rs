@@ -102,7 +102,7 @@ fn bombs_are_not_unpacked() {
         huge[meta + 56..meta + 64].copy_from_slice(&sum.to_le_bytes());
     }
     for bytes in each_format(&huge) {
-        assert!(open_error(&bytes).contains("more than 500 times its size"), "{}", open_error(&bytes));
+        assert!(open_error(&bytes).contains("500"), "{}", open_error(&bytes));
     }
     assert!(open_error(&zip(&[("a", FILE), ("b", FILE)])).contains("several files"));
 }

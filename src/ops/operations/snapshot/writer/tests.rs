@@ -82,7 +82,7 @@ async fn stream_ends_before_the_disk_is_full() {
     let directory = tempfile::tempdir().unwrap();
     let file = File::create(directory.path().join("x")).unwrap();
     let error = write_error(file, DiskLimits { spare: Bytes(u64::MAX), ..limits() }).await;
-    assert!(error.starts_with("x.db.part was cancelled") && error.contains("must stay free"), "{error}");
+    assert!(error.contains("x.db.part") && error.contains(&Bytes(u64::MAX).to_string()), "{error}");
 }
 
 /// The pipe accepts some kilobytes and then blocks, like a disk that hangs.
@@ -91,7 +91,7 @@ async fn stream_ends_when_the_disk_hangs() {
     let (reader, writer) = std::io::pipe().unwrap();
     let writer = File::from(std::os::fd::OwnedFd::from(writer));
     let error = write_error(writer, DiskLimits { stall: Duration::from_millis(50), ..limits() }).await;
-    assert!(error.contains("has not written anything"), "{error}");
+    insta::assert_snapshot!(error);
     drop(reader);
 }
 
