@@ -215,7 +215,7 @@ fn after_help(program: &str) -> String {
 
 /// Each command is in one group of `etcdtop -h`.
 pub const GROUPS: [(&str, &[&str]); 5] = [
-    ("Look", &["status", "health", "diagnose", "keys", "writers", "get", "upgrade-check", "endpoint"]),
+    ("Inspect", &["status", "health", "diagnose", "keys", "writers", "get", "upgrade-check", "endpoint"]),
     ("Maintain", &["compact", "defrag", "snapshot", "alarms", "recover", "delete", "check"]),
     ("Members", &["member", "move-leader"]),
     ("Learn", &["lab", "record", "replay"]),
@@ -236,7 +236,7 @@ pub enum Command {
     UpgradeCheck(UpgradeCheckArgs),
     /// Count keys by resource or namespace, show their sizes, or list them
     Keys(KeysArgs),
-    /// Watch for some seconds, and show who writes which keys
+    /// Watch for some seconds, and show which clients write which keys
     Writers(WritersArgs),
     /// List or disarm alarms
     #[command(alias = "alarm")]
@@ -245,7 +245,7 @@ pub enum Command {
         #[command(subcommand)]
         command: Option<AlarmsCommand>,
     },
-    /// Remove old revisions, and wait until every member has done so
+    /// Compact the key history, and wait until every member has removed the old revisions
     #[command(alias = "compaction")]
     Compact(CompactArgs),
     /// Defragment all or some members, one at a time, the leader last
@@ -269,7 +269,7 @@ pub enum Command {
     },
     /// Move the leader to another member, and wait until all members report it
     MoveLeader(MoveLeaderArgs),
-    /// Measure how fast the cluster writes
+    /// Measure write throughput and latency
     Check {
         #[command(subcommand)]
         command: CheckCommand,

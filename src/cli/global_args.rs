@@ -31,7 +31,7 @@ pub struct GlobalArgs {
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     #[serde(skip)]
     pub config: Option<PathBuf>,
-    /// CA certificate for the servers
+    /// CA bundle that verifies the server certificates
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub cacert: Option<String>,
     /// Client certificate, in PEM format
@@ -52,10 +52,10 @@ pub struct GlobalArgs {
     /// File with the password
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub password_file: Option<String>,
-    /// Timeout for a connection [default: 2s]
+    /// Dial timeout for client connections [default: 2s]
     #[arg(long, global = true, value_name = "DURATION", value_hint = ValueHint::Other)]
     pub dial_timeout: Option<String>,
-    /// Timeout for a call [default: 5s]
+    /// Timeout for a request [default: 5s]
     #[arg(long, global = true, value_name = "DURATION", value_hint = ValueHint::Other)]
     pub command_timeout: Option<String>,
     /// Interval of keep-alive pings, at least 10s, as in etcdctl [default: 10s]
@@ -73,16 +73,16 @@ pub struct GlobalArgs {
     /// A flag of etcdctl, without an effect: use --log-file
     #[arg(long, global = true, hide = true, num_args = 0..=1, require_equals = true)]
     pub debug: Option<bool>,
-    /// Accept any server certificate
+    /// Skip the verification of server certificates
     #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub insecure_skip_tls_verify: Option<String>,
-    /// Domain with SRV records for the endpoints
+    /// Domain name to query for the SRV records of the endpoints
     #[arg(long, short = 'd', global = true, value_name = "DOMAIN", value_hint = ValueHint::Other)]
     pub discovery_srv: Option<String>,
-    /// Service name in those records
+    /// Service name in the SRV records
     #[arg(long, global = true, value_name = "NAME", value_hint = ValueHint::Other)]
     pub discovery_srv_name: Option<String>,
-    /// How etcd is installed, for the commands in next steps [default: recognised]
+    /// How etcd is installed, for the commands in next steps [default: detected]
     #[arg(long, global = true, value_name = "KIND", ignore_case = true, value_parser = InstallationKind::VARIANTS.to_vec())]
     pub installation: Option<String>,
     /// URL of /metrics if it is not the client URL, such as http://*:2381 (* is the member's host)
@@ -91,7 +91,7 @@ pub struct GlobalArgs {
     /// Interval between scrapes of /metrics, 1s to 1m; 0 turns them off [default: 5s]
     #[arg(long, global = true, value_name = "DURATION", value_hint = ValueHint::Other)]
     pub metrics_interval: Option<String>,
-    /// Read the past and the fleet from this Prometheus, Thanos, Mimir or VictoriaMetrics
+    /// Read metric history and the fleet from this Prometheus, Thanos, Mimir or VictoriaMetrics
     #[arg(long, global = true, value_name = "URL", value_hint = ValueHint::Other)]
     pub prometheus: Option<String>,
     /// Use only the series with these labels, such as cluster=prod
@@ -109,7 +109,7 @@ pub struct GlobalArgs {
     /// User for basic authentication at Prometheus
     #[arg(long, global = true, value_name = "USER", value_hint = ValueHint::Other)]
     pub prometheus_user: Option<String>,
-    /// File with the password of that user
+    /// File with the password of --prometheus-user
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub prometheus_password_file: Option<String>,
     /// CA certificate for Prometheus
@@ -118,7 +118,7 @@ pub struct GlobalArgs {
     /// Client certificate for Prometheus
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub prometheus_cert: Option<String>,
-    /// Key of that certificate
+    /// Key of --prometheus-cert
     #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub prometheus_key: Option<String>,
     /// Refuse every change
@@ -221,7 +221,7 @@ pub struct PluginArgs {
     /// On kubeadm, create the short-lived pod that reads the certificates, and do not ask first
     #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub debug_pod: Option<bool>,
-    /// Image of that pod; it needs sleep and cat [default: busybox:1.37]
+    /// Image of the --debug-pod; it needs sleep and cat [default: busybox:1.37]
     #[arg(long, global = true, value_name = "IMAGE", value_hint = ValueHint::Other)]
     pub debug_image: Option<String>,
     /// The program was started as `kubectl etcdtop`, and no flag or command selects the cluster in another

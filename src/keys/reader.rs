@@ -12,7 +12,7 @@ use crate::poll::PollHandle;
 /// The messages are safe to print.
 #[derive(Clone, Debug, Error)]
 pub enum KeysError {
-    #[error("etcdtop reaches no voter")]
+    #[error("no voter is reachable")]
     NoMember,
     #[error("{0}: {1}")]
     Member(String, EtcdError),

@@ -394,7 +394,7 @@ const fn describe_load(kind: LoadKind) -> (&'static str, &'static str) {
 const fn describe_diagram(kind: DiagramKind) -> (&'static str, &'static str) {
     match kind {
         DiagramKind::Logs => ("show the Raft log", "# on each host: etcd-dump-logs DATA_DIR"),
-        DiagramKind::Write => ("show the way of one write", "# proposed, saved, committed, applied"),
+        DiagramKind::Write => ("show the path of one write", "# proposed, saved, committed, applied"),
         DiagramKind::Reads => ("show three kinds of reads", "$ etcdctl get lab/price --consistency=s"),
         DiagramKind::History => ("show the history of a key", "$ etcdtop get lab/color --history"),
         DiagramKind::Leases => ("show a lock and its lease", "$ etcdctl lease timetolive ID --keys"),

@@ -73,7 +73,7 @@ impl<C: ClusterApi> Engine<'_, C> {
         }
         if !self.plan.missing.is_empty() {
             rolling.finish(OperationOutcome::CheckFailed(sentence!(
-                "done in part: {}",
+                "partly done: {}",
                 Sentence::join(&self.plan.missing, "; ")
             )));
         }

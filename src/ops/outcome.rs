@@ -158,7 +158,7 @@ impl fmt::Display for StopReason {
             Self::User => f.write_str("by the user"),
             Self::CtrlC => f.write_str("ctrl-c was pressed"),
             Self::Timeout(timeout) => write!(f, "timed out after {} (--timeout)", short_duration(*timeout)),
-            Self::ProgramEnds => f.write_str("etcdtop was told to exit"),
+            Self::ProgramEnds => f.write_str("etcdtop received a signal to exit"),
         }
     }
 }

@@ -218,7 +218,7 @@ impl StepKind {
                 needs_all_members: true,
             },
             Self::MoveLeader => StepProperties {
-                label: "make leader",
+                label: "move leader",
                 clients: ClientImpact::Rolling,
                 route: Route::CurrentLeader,
                 lost_response: LostResponse::Poll,

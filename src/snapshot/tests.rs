@@ -201,7 +201,7 @@ fn damage_is_found_without_a_checksum() {
     with_list("a page that is freed twice", "listed twice", &|b| {
         b.copy_within(list + HEADER_SIZE..list + HEADER_SIZE + 8, list + HEADER_SIZE + 8);
     });
-    with_list("a lost page", "neither in use nor in the free list", &|b| b[list + 10] -= 1);
+    with_list("a lost page", "neither in use nor in the freelist", &|b| b[list + 10] -= 1);
     with_list("a free page that does not exist", "does not exist", &|b| b[list + HEADER_SIZE + 6] = 1);
     with_list("an endless free list", "longer than its page", &|b| b[list + 11] = 0x40);
     with_list("a free list that is a leaf", "but it is another page", &|b| b[list + 8] = 2);

@@ -85,7 +85,7 @@ fn commands_of_a_lab_with_prometheus_work() {
     };
     run("# the fleet").repeat_until("r", "the lab", |screen| screen.contains("3/3"));
     run("# a replay").wait(" REPLAY ");
-    run("# the past on a second dashboard").wait("of history from Prometheus (lab)");
+    run("# the metric history on a second dashboard").wait("of history from Prometheus (lab)");
     let processes = children(lab.pid());
     assert!(processes.len() > 3, "the members and Prometheus: {processes:?}");
     lab.send("\x03");

@@ -67,7 +67,7 @@ fn show_found_installation(settings: &mut Settings) {
 fn format_settings(settings: &Settings, json: &ConfigJson<'_>) -> String {
     let rows =
         settings.rows.iter().map(|r| [r.setting.into(), or_dash(r.value.as_ref()), r.origin.to_string()]);
-    let mut out = table(&["SETTING", "VALUE", "FROM"], rows, &[]) + "\n";
+    let mut out = table(&["SETTING", "VALUE", "SOURCE"], rows, &[]) + "\n";
     out += &line("config file", json.config_file.as_deref().unwrap_or("none"));
     let context = settings.context.as_ref().map(|c| format!("{} ({})", c.value, c.origin));
     out += &line("context", context.as_deref().unwrap_or("none"));

@@ -148,7 +148,7 @@ async fn print_counts(member: &MemberReader, args: &KeysArgs, format: OutputForm
 fn report_no_match(args: &KeysArgs) {
     if !args.prefix.is_empty() {
         stderr_line!(
-            "etcdtop: no key starts with {}; without a prefix, this command shows the whole paths",
+            "etcdtop: no key starts with {}; without a prefix, this command shows the full paths",
             args.prefix.display()
         );
     }

@@ -14,7 +14,7 @@ use crate::snapshot::RetentionPolicy;
 
 /// Flags of every command that runs a plan.
 #[derive(Args, Clone, Debug, Default)]
-#[command(next_help_heading = "The run")]
+#[command(next_help_heading = "Run options")]
 pub struct RunArgs {
     /// Show the plan and its checks, and change nothing
     #[arg(long)]
@@ -37,7 +37,7 @@ impl RunArgs {
 
 /// Flags of commands that change the cluster.
 #[derive(Args, Clone, Debug, Default)]
-#[command(next_help_heading = "The run")]
+#[command(next_help_heading = "Run options")]
 pub struct ChangeArgs {
     /// Confirm the plan; without --yes and without a terminal nothing is changed (exit 3)
     #[arg(short, long)]
@@ -46,7 +46,7 @@ pub struct ChangeArgs {
     /// check with a warning
     #[arg(long, value_name = "NAME", value_hint = ValueHint::Other)]
     pub(super) confirm: Option<String>,
-    /// Start steps that block members only in this time window: 02:00-04:00, or 02:00-04:00Z for UTC
+    /// Maintenance window for steps that block clients: 02:00-04:00, or 02:00-04:00Z for UTC
     #[arg(long, value_name = "SPAN", value_hint = ValueHint::Other, value_parser = TimeWindow::parse)]
     window: Option<TimeWindow>,
     #[command(flatten)]
@@ -75,10 +75,10 @@ pub struct RollingArgs {
     /// long]
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", hide_possible_values = true)]
     pub move_leader: Option<bool>,
-    /// Disarm NOSPACE only below this share of the quota
+    /// Disarm NOSPACE only below this fraction of the quota
     #[arg(long, value_name = "SHARE", default_value = "0.9", value_hint = ValueHint::Other, value_parser = parse_share)]
     disarm_threshold: Permille,
-    /// Stop if a member did not respond for longer than this
+    /// Stop if a defragmentation blocks a member for longer than this
     #[arg(long, value_name = "DURATION", value_hint = ValueHint::Other, value_parser = parse_positive_duration)]
     max_stall: Option<Duration>,
 }
@@ -93,7 +93,7 @@ impl RollingArgs {
 /// Parses a share between 0 and 1, such as `0.9`.
 pub fn parse_share(text: &str) -> Result<Permille> {
     let Ok(share @ 0.001..=1.0) = text.trim().parse::<f64>() else {
-        bail!("{text:?} is not a share of the quota: use a number above 0 and up to 1, such as 0.9");
+        bail!("{text:?} is not a fraction of the quota: use a number above 0 and up to 1, such as 0.9");
     };
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // at most a thousand
     Ok(Permille((share * 1_000.0).round() as u16))

@@ -237,7 +237,7 @@ fn format_result(run: &CommandRun, report: &RunReport<'_>) -> String {
     }
     let rows = report.steps.iter().map(result_row);
     if run.plan.as_ref().is_some_and(|plan| plan.request.is_member_operation()) {
-        return table(&["STEP", "WHAT", "RESULT"], rows, &[0]);
+        return table(&["STEP", "ACTION", "RESULT"], rows, &[0]);
     }
     if let Some(perf) = report.perf {
         return format_perf(perf);
@@ -245,7 +245,7 @@ fn format_result(run: &CommandRun, report: &RunReport<'_>) -> String {
     if report.steps.is_empty() {
         return String::new();
     }
-    let mut out = table(&["STEP", "WHAT", "RESULT", "BEFORE", "AFTER", "TOOK"], rows, &[0, 3, 4, 5]);
+    let mut out = table(&["STEP", "ACTION", "RESULT", "BEFORE", "AFTER", "TOOK"], rows, &[0, 3, 4, 5]);
     out += &prefixed("skipped: ", &report.skipped);
     for note in run.operation.iter().flat_map(Operation::result_notes) {
         out.push_str(&format!("{note}\n"));

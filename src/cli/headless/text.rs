@@ -27,7 +27,7 @@ pub fn format_plan(plan: &Plan) -> String {
         let steps = (1..).zip(&plan.steps);
         let rows =
             steps.map(|(i, s)| [i.to_string(), s.title.to_string(), s.note.clone().unwrap_or_default()]);
-        out += &table(&["STEP", "WHAT", ""], rows, &[0]);
+        out += &table(&["STEP", "ACTION", ""], rows, &[0]);
     } else if !plan.steps.is_empty() {
         out.push_str(&format_planned_steps(&planned_steps(plan)));
     }
@@ -79,7 +79,7 @@ fn format_planned_steps(steps: &[StepJson<'_>]) -> String {
         rows.push([s.step.to_string(), s.title.clone(), or_dash(s.before), after, or_dash(takes)]);
         is_compacted |= matches!(s.action, StepAction::Compact { .. });
     }
-    table(&["STEP", "WHAT", "NOW", "AFTER", "TAKES"], rows, &[0, 2, 3])
+    table(&["STEP", "ACTION", "DB SIZE", "AFTER", "DURATION"], rows, &[0, 2, 3])
 }
 
 /// Returns the width of messages on standard error.
@@ -103,7 +103,7 @@ pub(super) fn format_perf(report: &PerfReport) -> String {
         let bar = (0..(bucket.writes * BAR_WIDTH).div_ceil(largest)).map(|_| '#').collect();
         [bucket.up_to_us.map_or_else(|| "slower".into(), format_micros), thousands(bucket.writes), bar]
     });
-    let histogram = table(&["UP TO", "WRITES", ""], rows, &[0, 1]);
+    let histogram = table(&["LATENCY UP TO", "WRITES", ""], rows, &[0, 1]);
     let [p50, p90, p99, p999] =
         [report.p50_us, report.p90_us, report.p99_us, report.p999_us].map(format_micros);
     let mut out = format!("\n{histogram}p50 {p50}, p90 {p90}, p99 {p99}, p99.9 {p999}\n\n");

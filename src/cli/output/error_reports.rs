@@ -15,7 +15,7 @@ pub fn install_error_reports() {
     let theme = if io::stderr().is_terminal() && !is_plain { Theme::dark() } else { Theme::new() };
     let hooks = HookBuilder::default()
         .theme(theme)
-        .panic_section("This is a defect of etcdtop. Please report it, with what you did before.")
+        .panic_section("This is a bug in etcdtop. Please report it, with what you did before.")
         .try_into_hooks();
     // The hook for errors is not installed. With `RUST_BACKTRACE` it resolves symbols for each error, which
     // stops the dashboard for seconds, and etcdtop never prints that backtrace.

@@ -124,7 +124,7 @@ impl LabController {
         let outcome = match timeout(Duration::from_secs(2), put).await {
             Ok(Ok(())) => "got OK".into(),
             Ok(Err(error)) => format!("failed: {error}"),
-            Err(_) => "got no answer in 2 s".into(),
+            Err(_) => "got no response in 2 s".into(),
         };
         Ok(format!("{} is cut off; the put of {SHORT_KEY}=blue {outcome}", self.slots.name(slot)))
     }

@@ -172,7 +172,7 @@ impl<C: ClusterApi> Engine<'_, C> {
 
     pub(super) fn describe_freed(&self, before: &ClusterView, after: &ClusterView) -> Option<Sentence> {
         if self.is_in_use_stale {
-            return Some("etcd does not report yet how much it has freed".into());
+            return Some("the freed space is unknown until etcd updates dbSizeInUse".into());
         }
         let before = before.responding().filter_map(MemberView::in_use).min()?;
         let after = after.responding().filter_map(MemberView::in_use).min()?;

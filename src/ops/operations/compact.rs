@@ -51,12 +51,10 @@ impl PlanBuilder<'_> {
             format_revision(revision)
         ));
         self.add_consequence(
-            "Watchers from an older revision are cancelled. The db size stays the same until a \
+            "Watches on a compacted revision are cancelled. The db size stays the same until a \
              defragmentation.",
         );
-        self.add_consequence(
-            "The API server of Kubernetes compacts every five minutes by itself, but not under NOSPACE.",
-        );
+        self.add_consequence("kube-apiserver compacts every five minutes by itself, but not under NOSPACE.");
         self.plan.confirm_reason = Some(COMPACTION_IS_FINAL.into());
         self.compact_step(revision);
         let pass_line = format!("revision {} can be compacted", format_revision(revision));

@@ -17,7 +17,7 @@ impl PlanBuilder<'_> {
         let (responding, down): (Vec<_>, Vec<_>) = voters.into_iter().partition(|m| m.state.is_responding());
         let order = Part::members(responding);
         self.add_consequence(sentence!(
-            "Compares the data of {} at one revision, in this order, and names the member with \
+            "Compares the KV hashes of {} at one revision, in this order, and names the member with \
              different data. It changes nothing.",
             &order
         ));

@@ -78,7 +78,7 @@ impl PlanBuilder<'_> {
             .join(" && ");
         if !self.input.view.voters().any(MemberView::is_hidden) {
             let action = StepAction::TestWrite { key };
-            self.step(action, "test that writes work", etcdctl);
+            self.step(action, "write a test key", etcdctl);
         } else if self.plan.missing.is_empty() {
             let advice = advise_on_hidden(&self.input.view);
             self.plan
@@ -88,7 +88,7 @@ impl PlanBuilder<'_> {
         let reason = if self.compacts() {
             COMPACTION_IS_FINAL
         } else {
-            "the clients of each member wait during its turn"
+            "each member blocks its clients while it is defragmented"
         };
         self.plan.confirm_reason = Some(reason.into());
         let below = self.plan.options.disarm_below.unwrap_or_default().share();
@@ -121,10 +121,10 @@ impl PlanBuilder<'_> {
         let found = full.or_else(|| first_above(view, MemberView::in_use, MAX_IN_USE));
         let Some(QuotaUse { member: m, size: in_use, quota }) = found else { return };
         let share = percent(in_use.share_of(quota));
-        let line = sentence!("{in_use} ({share}) of {}'s quota {quota} are in use", m);
+        let line = sentence!("{} has {in_use} in use, {share} of its quota {quota}", m);
         if self.compacts() {
             if is_full {
-                let hint = "The compaction frees the old revisions among them; the rest are keys";
+                let hint = "The compaction frees old revisions, but no live keys";
                 self.pass(sentence!("{}. {hint}", &line));
             }
             return;
@@ -133,7 +133,7 @@ impl PlanBuilder<'_> {
         let command = if keep > 0 { recovery_command(view) } else { None };
         let next = advise_on_full_quota(
             view,
-            command.map(|command| NextStep::shell("keep no old revision", command)),
+            command.map(|command| NextStep::shell("compact all old revisions", command)),
         );
         let advice = next.print(Reader::Shell, &self.input.view.connection);
         let reason = match keep {

@@ -206,7 +206,9 @@ pub(in crate::ops) fn is_healthy(evidence: &ClusterEvidence, m: &MemberView) -> 
     let detail = m.detail.as_ref().map(|d| sentence!(": {}", Part::Value(d.to_string()))).unwrap_or_default();
     match m.state {
         MemberState::Ok | MemberState::Slow => Met,
-        MemberState::Unstarted => failed(sentence!("{} has never joined", m), "start it or remove it"),
+        MemberState::Unstarted => {
+            failed(sentence!("{} has never joined", m), "start that member, or remove it")
+        }
         // The API server is often back within seconds.
         MemberState::OutOfReach if m.is_in_pod() => {
             let next = m.remedy_advice().map_or_else(|| WAIT.to_owned(), |next| next.to_string());

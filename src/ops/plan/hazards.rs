@@ -140,7 +140,7 @@ fn find_in_view(evidence: &ClusterEvidence, different_data: &[MemberId]) -> Vec<
                 Refusal::new(reason, advise_repair(evidence, m, different_data)),
             );
         } else if evidence.has_different_data(m) && !has_hash_result {
-            let reason = sentence!("CORRUPT says that {} has different data", m);
+            let reason = sentence!("according to the CORRUPT alarm, {} has different data", m);
             // A hash check compares only the voters.
             let next = if m.learner {
                 advise_repair(evidence, m, different_data)
@@ -221,7 +221,7 @@ fn find(input: &PlanInput) -> Vec<FoundHazard> {
         let refusal = match f.life.ended_at() {
             Some(at) => Refusal::new(
                 sentence!("{}, until {} ago", f.line(), age(time_between(at, input.view.at))),
-                "continue only if its cause is gone",
+                "continue only if the cause is fixed",
             ),
             None => Refusal::new(f.line(), f.next.clone().with_flags(&input.view.connection)),
         };

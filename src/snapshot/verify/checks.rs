@@ -320,25 +320,25 @@ fn check_freelist(walker: &TreeWalker<'_>) {
         Err(damage) => return walker.add(damage),
     };
     if header.kind() != Some(PageKind::Freelist) {
-        return walker.add_at(CHECK, id, "the meta page names it as the free list, but it is another page");
+        return walker.add_at(CHECK, id, "the meta page names it as the freelist, but it is another page");
     }
     for own in (id.0..=id.0 + u64::from(header.overflow)).map(PageId) {
         if !walker.visited.insert(own) {
-            walker.add_at(CHECK, own, "the free list overlaps a page in use");
+            walker.add_at(CHECK, own, "the freelist overlaps a page in use");
         }
     }
     let Some(free_pages) = format::free_pages(page, header) else {
-        return walker.add_at(CHECK, id, "the free list is longer than its page");
+        return walker.add_at(CHECK, id, "the freelist is longer than its page");
     };
     for free in free_pages {
         if free.0 < 2 || free.0 >= snapshot.pages() {
             walker.add_at(CHECK, id, format!("it lists {free}, which does not exist or is a meta page"));
         } else if !walker.visited.insert(free) {
-            walker.add_at(CHECK, free, "it is in the free list, but also in use or listed twice");
+            walker.add_at(CHECK, free, "it is in the freelist, but also in use or listed twice");
         }
     }
     let lost = (2..snapshot.pages()).map(PageId).filter(|page| !walker.visited.contains(*page));
     for page in lost.take(10) {
-        walker.add_at(CHECK, page, "it is neither in use nor in the free list");
+        walker.add_at(CHECK, page, "it is neither in use nor in the freelist");
     }
 }

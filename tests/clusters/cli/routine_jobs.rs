@@ -181,11 +181,11 @@ impl Setup {
                 // The other members still have their alarms.
                 let output = self.command(&program(), host, "recover nospace --yes").output().unwrap();
                 let text = String::from_utf8_lossy(&output.stderr);
-                assert!(output.status.code() == Some(1) && text.contains("done in part"), "{text}");
+                assert!(output.status.code() == Some(1) && text.contains("partly done"), "{text}");
             }
             // A test write would raise the alarm of a hidden member that is still full.
             let result = self.run(tool, last, "recover nospace --yes");
-            assert_eq!(result.contains("test that writes work"), others.is_empty(), "{result}");
+            assert_eq!(result.contains("write a test key"), others.is_empty(), "{result}");
             assert_eq!(result.contains("defrag --auto-disarm"), !others.is_empty(), "{result}");
         }
         self.assert_defragmented(tool);

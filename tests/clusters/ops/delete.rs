@@ -191,7 +191,7 @@ async fn cut_connection_during_deletion(version: &str) {
     test.proxy.set(ProxyFault::Pass);
     let (exit, report, errors) = running.wait_for_exit().await;
     assert_eq!((exit, test.count("jobs").await), (0, 3), "{errors}");
-    assert!(note(&report).starts_with("20,000 keys gone, kept 1 key created"), "{errors}");
+    assert!(note(&report).starts_with("20,000 keys deleted, kept 1 key created"), "{errors}");
 }
 
 test_each_version!(deletion_continues_after_a_broken_connection, cut_connection_during_deletion, slow_guard);

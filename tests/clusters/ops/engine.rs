@@ -107,7 +107,7 @@ async fn recovery_is_refused_if_live_data_fills_the_quota() {
                 .unwrap();
         let block = new_plan.blocking_checks().next().map(ToString::to_string);
         if let Some(block) = block {
-            assert!(block.contains("are in use") && block.contains("--quota-backend-bytes"), "{block}");
+            assert!(block.contains("in use") && block.contains("--quota-backend-bytes"), "{block}");
             assert!(confirm(new_plan, &AccessMode::ReadWrite, "test").is_err());
             return;
         }

@@ -279,7 +279,7 @@ fn refused_restore_changes_nothing() {
     let (flags, manifest) = (format!("{ALONE} --confirm=m1"), host.path("manifests/etcd.yaml"));
     for (from, to, text) in [
         ("HOST_PATH", "/other", "does not use"),
-        ("3.7.3", "3.5.21", "change its image"),
+        ("3.7.3", "3.5.21", "change the image"),
         ("--name=m1", "--wal-dir=/wal", "--wal-dir"),
         ("--name=m1", "--name=m2", "--name=m2, not m1"),
     ] {
@@ -289,7 +289,7 @@ fn refused_restore_changes_nothing() {
     }
     fs::remove_file(manifest).unwrap();
     symlink(host.path("bin"), host.path("data/member/snap")).unwrap();
-    host.expect(&flags, 3, "is a link");
+    host.expect(&flags, 3, "is a symlink");
     let mut bytes = fs::read(host.path("prod.db")).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(host.path("prod.db"), bytes).unwrap();

@@ -46,7 +46,7 @@ fn k3s_member_is_defragmented_behind_a_firewall_unless_another_is_off() {
     other.run("ip route add blackhole 10.77.0.0/25");
     let command = |host| format!("etcdtop defrag --yes --member {}", Distribution::K3s.member_name(host));
     follower.run(&format!("setsid {} >job 2>&1 </dev/null &", command(follower)));
-    let waiting = format!("cat job; grep -q 'no sign of life from {}' job", other.name);
+    let waiting = format!("cat job; grep -q 'no peer traffic from {}' job", other.name);
     wait_for("a job that waits", || follower.try_run(&waiting).into_result());
     let lock = format!("Defragmentation of {}", follower.name);
     leader

@@ -38,7 +38,7 @@ fn only_panic_of_drawing_thread_restores_terminal() {
     let (before, after) = output.split_once("\x1b[?1049l").expect("the alternate screen was left");
     // A report that is printed to the alternate screen would disappear with it.
     assert!(!before.contains("drawing panic") && !output.contains("background panic"), "{output}");
-    assert!(after.contains("drawing panic") && after.contains("defect of etcdtop"), "{after}");
+    assert!(after.contains("drawing panic") && after.contains("bug in etcdtop"), "{after}");
 }
 
 /// Returns an address that never answers a TCP connect, because the queue of the listener is full.

@@ -213,7 +213,7 @@ impl Health {
         let Some(first) = failed.first() else { return verdict_line(&self.verdict) };
         let error = first.error.as_ref().map_or_else(String::new, |e| format!(": {}", printable(e)));
         if failed.len() == self.members.len() {
-            format!("no read succeeds{error}")
+            format!("all reads fail{error}")
         } else {
             format!("reads fail on {} of {} members{error}", failed.len(), self.members.len())
         }

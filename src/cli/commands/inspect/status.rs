@@ -146,7 +146,7 @@ const COLUMNS: [&str; 13] = [
     "ENDPOINT",
     "ROLE",
     "STATE",
-    "PING",
+    "LATENCY",
     "VERSION",
     "DB SIZE",
     "IN USE",
@@ -159,7 +159,7 @@ const COLUMNS: [&str; 13] = [
 const LEFT_COLUMNS: [&str; 6] = ["NAME", "ID", "ENDPOINT", "ROLE", "STATE", "VERSION"];
 /// A narrow terminal loses these columns, in this order. A pipe gets all of them.
 const OPTIONAL_COLUMNS: [&str; 8] =
-    ["TERM", "ID", "ENDPOINT", "PING", "VERSION", "OF QUOTA", "LAG", "IN USE"];
+    ["TERM", "ID", "ENDPOINT", "LATENCY", "VERSION", "OF QUOTA", "LAG", "IN USE"];
 
 /// Returns a text such as `NOSPACE (m1, m2)`.
 fn describe_alarms(evidence: &ClusterEvidence) -> String {

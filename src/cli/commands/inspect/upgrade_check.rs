@@ -101,7 +101,7 @@ impl UpgradeReport {
             _ => format!("{result}\n\n"),
         };
         let rows = self.checks.iter().map(|c| [c.name, describe_result(c), c.what].map(str::to_owned));
-        out += &table(&["CHECK", "RESULT", "WHAT"], rows, &[]);
+        out += &table(&["CHECK", "RESULT", "DESCRIPTION"], rows, &[]);
         for f in self.checks.iter().flat_map(|c| &c.findings).sorted_by_key(|f| Reverse(f.severity)) {
             out += &format!("\n{:<8}  {}\n", f.severity.as_str(), f.line);
             out.extend(f.evidence.iter().map(|line| format!("          - {line}\n")));
@@ -113,7 +113,7 @@ impl UpgradeReport {
         for check in &self.checks {
             out += &prefixed(&format!("- {}: ", check.name), check.not_checked.iter().unique());
         }
-        out += "\nCannot be seen from here:\n";
+        out += "\nNot visible to etcdtop:\n";
         out.extend(self.not_visible.iter().map(|what| format!("- {what}\n")));
         if !self.order.is_empty() && matches!(self.status(), PluginStatus::Ok | PluginStatus::Warning) {
             out += &format!("\nOrder, followers first: {}\n", self.order.join(", "));

@@ -26,7 +26,7 @@ use crate::ops::journal;
 
 #[derive(Args, Debug)]
 pub struct GetArgs {
-    /// The whole key, such as /registry/deployments/shop/web
+    /// The full key, such as /registry/deployments/shop/web
     // The id `key` belongs to the global flag `--key`.
     #[arg(id = "KEY")]
     key: OsString,
@@ -40,9 +40,7 @@ pub struct GetArgs {
 pub fn run(global: &GlobalArgs, args: &GetArgs) -> Result<Exit> {
     let form = args.key_output.form(KeyForm::Metadata)?;
     if args.key.is_empty() {
-        return Err(usage_error!(
-            "the key is empty: use a whole key, such as /registry/deployments/shop/web"
-        ));
+        return Err(usage_error!("the key is empty: use a full key, such as /registry/deployments/shop/web"));
     }
     let (settings, access) = settings_and_access(global)?;
     let format = output_format(&settings);
@@ -62,7 +60,7 @@ pub fn run(global: &GlobalArgs, args: &GetArgs) -> Result<Exit> {
         else {
             bail!(
                 "there is no key {}. For a deleted key, use --history, or etcdtop snapshot get FILE KEY. \
-                 To see the whole paths: {}",
+                 To see the full paths: {}",
                 args.key.display(),
                 view.connection.etcdtop("keys")
             );

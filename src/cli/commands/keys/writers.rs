@@ -104,7 +104,7 @@ pub fn run(global: &GlobalArgs, args: &WritersArgs) -> Result<Exit> {
             if reader.poll.view().has_no_space() {
                 match read_kept(&reader, settings, args).await {
                     Ok(report) => kept = Some(report),
-                    Err(error) => warning!("cannot read the kept revisions: {error}"),
+                    Err(error) => warning!("cannot read the uncompacted revisions: {error}"),
                 }
             }
             Ok::<_, Report>(exit)
@@ -132,7 +132,7 @@ async fn read_kept(
     let member = Activity::new("connecting").run(reader.connect()).await?;
     let size = member.db_size.map_or_else(String::new, |size| format!(" ({size})"));
     stderr_line!(
-        "etcdtop: NOSPACE stops all puts. Reading a snapshot of {}{size} to find who wrote before; Ctrl-C \
+        "etcdtop: NOSPACE stops all puts. Reading a snapshot of {}{size} to find the earlier writers; Ctrl-C \
          skips this",
         member.name
     );
@@ -179,7 +179,7 @@ fn print_reports(
     let kept_revisions = kept.map(|kept| {
         let (tables, json) = format_report(kept, args, format);
         text += &format!(
-            "\nrevisions that {} has kept; all numbers are sums\n\n{tables}",
+            "\nuncompacted revisions of {}; all numbers are sums\n\n{tables}",
             evidence.name_of(kept.member)
         );
         json

@@ -51,7 +51,7 @@ impl PrometheusOfLab {
             dashboard += &format!(" --cacert {}", shell_quoted(&file.display().to_string()));
         }
         let commands = [
-            ("the past on a second dashboard", dashboard),
+            ("the metric history on a second dashboard", dashboard),
             ("a replay", format!("{etcdtop} replay --from -1h --prometheus-selector cluster=lab")),
             ("the fleet", format!("{etcdtop} --all-contexts")),
         ];

@@ -27,7 +27,7 @@ pub enum AlarmsCommand {
 
 #[derive(Args, Debug)]
 pub struct DisarmArgs {
-    /// Disarm NOSPACE only if every db is below this share of its quota
+    /// Disarm NOSPACE only if every db is below this fraction of its quota
     #[arg(long, value_name = "SHARE", default_value = "0.9", value_hint = ValueHint::Other, value_parser = parse_share)]
     disarm_threshold: Permille,
     #[command(flatten)]

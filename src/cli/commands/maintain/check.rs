@@ -22,13 +22,13 @@ pub enum CheckCommand {
 
 #[derive(Args, Debug)]
 pub struct PerfArgs {
-    /// Writes a second: s 150, m 1,000, l 8,000, xl 15,000
+    /// Writes per second: s 150, m 1,000, l 8,000, xl 15,000
     #[arg(long, value_name = "SIZE", value_hint = ValueHint::Other, default_value = "s", value_parser = parse_load)]
     load: PerfLoad,
     /// How long to write, from 1s to 5m
     #[arg(long = "duration", value_name = "DURATION", default_value = "60s", value_parser = parse_seconds)]
     seconds: u16,
-    /// The start of the test keys; no key may have it yet [default: etcdtop/check-perf/]
+    /// Prefix of the test keys, which must be unused [default: etcdtop/check-perf/]
     #[arg(long, value_hint = ValueHint::Other)]
     prefix: Option<String>,
     #[command(flatten)]

@@ -36,10 +36,10 @@ pub struct DefragArgs {
     #[arg(long, value_name = "EXPR", value_hint = ValueHint::Other, value_parser = DefragRule::parse)]
     #[arg(alias = "defrag-rule")]
     rule: Option<DefragRule>,
-    /// For the rule: the quota of members that do not report it
+    /// Quota that --rule assumes for members without etcd_server_quota_backend_bytes
     #[arg(long, value_name = "BYTES", value_hint = ValueHint::Other, value_parser = parse_size)]
     quota: Option<Bytes>,
-    /// Compact first, and wait until every member has done so
+    /// Compact first, and wait until every member has finished its compaction
     #[arg(long)]
     compaction: bool,
     /// Number of revisions that the compaction keeps

@@ -17,7 +17,7 @@ use crate::ops::plan::PlanRequest;
 
 #[derive(Args, Debug)]
 pub struct DeleteArgs {
-    /// The key, or with --prefix the start of the keys
+    /// The key, or with --prefix the prefix of the keys
     // `key` is the id of the global flag `--key`.
     #[arg(value_name = "KEY", value_hint = ValueHint::Other)]
     target: OsString,

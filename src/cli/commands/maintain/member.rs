@@ -41,7 +41,7 @@ pub enum MemberChangeCommand {
         /// The name of the new member
         #[arg(value_hint = ValueHint::Other)]
         name: String,
-        /// Where the other members reach it: scheme, host and port
+        /// Peer URLs of the new member: scheme, host and port
         #[arg(long, required = true, value_delimiter = ',', value_name = "URLS", value_hint = ValueHint::Url)]
         peer_urls: Vec<String>,
         /// Only add the learner: do not wait, and do not promote it
@@ -57,7 +57,7 @@ pub enum MemberChangeCommand {
     Promote(MemberArgs),
     /// Change the peer URLs of a voter
     Update {
-        /// Where the other members reach it from now on
+        /// New peer URLs of the member
         #[arg(long, required = true, value_delimiter = ',', value_name = "URLS", value_hint = ValueHint::Url)]
         peer_urls: Vec<String>,
         #[command(flatten)]

@@ -38,7 +38,7 @@ pub struct PruneArgs {
     /// Only show which snapshots would be removed
     #[arg(long)]
     dry_run: bool,
-    /// Remove the snapshots without a question
+    /// Remove the snapshots without confirmation
     #[arg(short, long)]
     yes: bool,
 }

@@ -22,7 +22,7 @@ pub struct SnapshotGetArgs {
     /// A snapshot, also as .zip, .gz or .zst, or a member's member/snap/db
     #[arg(value_hint = ValueHint::FilePath)]
     pub(super) file: PathBuf,
-    /// The whole key, such as /registry/deployments/shop/web; for all objects of a namespace, use --namespace
+    /// The full key, such as /registry/deployments/shop/web; for all objects of a namespace, use --namespace
     /// instead
     // The id `key` belongs to the global flag `--key`.
     #[arg(id = "KEY")]

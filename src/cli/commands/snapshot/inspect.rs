@@ -28,8 +28,8 @@ fn format_table(c: &SnapshotContents) -> String {
         ("changes", format!("{}, {} of them deletes", thousands(c.changes), thousands(c.tombstones))),
         ("size", format!("{}, {} ({}) in use", c.size, c.in_use, percent(c.in_use.share_of(c.size)))),
         ("free pages", thousands(c.free_pages)),
-        ("defragmented", format!("about {}", c.after_defragmentation)),
-        ("compacted as well", format!("about {}", c.after_compaction)),
+        ("after defrag", format!("about {}", c.after_defragmentation)),
+        ("after compact, defrag", format!("about {}", c.after_compaction)),
     ];
     let mut out = summary.map(|(name, text)| format!("{name:<22}{text}\n")).concat();
     let prefixes = c.prefixes.iter().take(MAX_PREFIXES).map(|p| {

@@ -47,7 +47,7 @@ impl Action {
                 Some("an operation runs: wait until it has finished")
             }
             ActionId::ReadSizes => {
-                state.shown.view.member_for_reads().is_none().then_some("etcdtop reaches no voter")
+                state.shown.view.member_for_reads().is_none().then_some("no voter is reachable")
             }
             ActionId::Open | ActionId::Sort | ActionId::Filter
                 if state.screen == Screen::Keys && state.opened_key().is_some() =>

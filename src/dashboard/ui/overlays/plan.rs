@@ -125,7 +125,7 @@ fn effect(state: &State, dialog: &PlanDialog) -> Vec<String> {
     // Without a row for each member, the sentence has the longest time.
     let longest = defragmented.iter().filter_map(|step| step.forecast).max_by_key(|stall| stall.longest());
     let waits = match longest {
-        Some(forecast) if !has_member_rows(plan) => format!("{stall} ({forecast})."),
+        Some(forecast) if !has_member_rows(plan) => format!("{stall}: {forecast}."),
         _ => format!("{stall}."),
     };
     let sentences = match (&plan.request, compaction) {

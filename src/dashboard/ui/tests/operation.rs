@@ -295,7 +295,7 @@ fn recovery_steps_have_the_same_numbers_on_overview_and_dialog() {
     for keys in ["1", "R"] {
         press(&mut s, keys);
         let shown = text(&mut s, 80, 24).split_whitespace().collect::<Vec<_>>().join(" ");
-        for step in ["2 compact", "6 disarm NOSPACE", "7 test that writes work"] {
+        for step in ["2 compact", "6 disarm NOSPACE", "7 write a test key"] {
             assert!(shown.contains(step), "{keys}: no {step}: {shown}");
         }
     }
@@ -453,7 +453,7 @@ fn plan_has_the_stalls_that_were_watched() {
     let mut s = watching_another_tool(40);
     press(&mut s, "D");
     let shown = text(&mut s, 80, 24);
-    assert_eq!(shown.matches("about 7 s, from metrics").count(), 3, "{shown}");
+    assert_eq!(shown.matches("about 7 s (metrics)").count(), 3, "{shown}");
     assert!(shown.contains("moves first"), "{shown}");
 }
 

@@ -38,7 +38,10 @@ fn can_spare(view: &StepInput, member: MemberId) -> Condition {
             // The last message of a healthy leader gets old while etcdtop waits for a follower.
             // So the follower is named.
             _ if m.is_hidden() && (m.id != view.leader || missing == Met) => {
-                missing = not_yet(sentence!("no sign of life from {} yet", m), "check that it runs");
+                missing = not_yet(
+                    sentence!("no peer traffic from {} yet", m),
+                    "check that etcd runs on that member",
+                );
             }
             // One member at a time, also if another client defragments it.
             reason if m.state == MemberState::Defragmenting => return reason,
@@ -96,7 +99,7 @@ pub fn find_full_quota(evidence: &ClusterEvidence, options: &DefragOptions) -> O
 }
 
 pub(super) const FREE_DISK_SPACE: &str =
-    "free space on that disk, or delete keys and compact, so that less is in use";
+    "free space on its data disk, or delete keys and compact to lower the db size in use";
 
 /// Returns why the member of this step cannot be defragmented yet, if another client saves a snapshot of it.
 pub fn snapshot_of(step: &Step, view: &ClusterView) -> Option<Sentence> {
@@ -123,7 +126,7 @@ pub fn resolve(lost: &LostCall<'_>, member: MemberId) -> Option<StepOutcome> {
         if has_shrunk {
             return Some(StepOutcome::Done);
         }
-        let reason = sentence!("{} was restarted, and its file is as large as before", now);
+        let reason = sentence!("{} was restarted, and its db size is unchanged", now);
         return lost.fail_if_expired(reason);
     }
     match counts {
@@ -138,7 +141,7 @@ pub fn resolve(lost: &LostCall<'_>, member: MemberId) -> Option<StepOutcome> {
             let wait = if old_count.is_some() { METRICS_TIMEOUT } else { Duration::ZERO };
             let error = &lost.call.error;
             let reason = sentence!(
-                "{error}; {} responds again, but its file is not smaller; it is safe to try again",
+                "{error}; {} responds again, but its db size is not smaller; it is safe to try again",
                 now
             );
             lost.call.has_expired(lost.at.saturating_sub(wait)).then_some(StepOutcome::Unknown(reason))

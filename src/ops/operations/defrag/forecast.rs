@@ -30,16 +30,16 @@ const KEYS_PER_SYNC: u64 = 5_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "snake_case")]
 pub enum ForecastSource {
-    #[strum(to_string = "from journal")]
+    #[strum(to_string = "last run")]
     Journal,
-    #[strum(to_string = "from its log")]
+    #[strum(to_string = "etcd log")]
     Log,
-    #[strum(to_string = "from metrics")]
+    #[strum(to_string = "metrics")]
     Metrics,
     /// A member that the same operation has defragmented.
-    #[strum(to_string = "as another member")]
+    #[strum(to_string = "previous member")]
     OtherMember,
-    #[strum(to_string = "by its size")]
+    #[strum(to_string = "estimate")]
     Size,
     #[strum(to_string = "slow disk")]
     SlowDisk,
@@ -145,7 +145,7 @@ impl StallForecast {
         let high = (longest / unit).round();
         let low = (longest / 4.0 / unit).round();
         if longest < 1.0 {
-            "under 1 s".into()
+            if self.is_measured() { "under 1 s" } else { "about 1 s" }.into()
         } else if self.is_measured() {
             format!("about {high} {name}")
         } else if low < 1.0 {
@@ -156,10 +156,10 @@ impl StallForecast {
     }
 }
 
-/// A text such as `about 17 s, from its log`.
+/// A text such as `about 17 s (last run)`.
 impl fmt::Display for StallForecast {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}, {}", self.describe_time(), self.source)
+        write!(f, "{} ({})", self.describe_time(), self.source)
     }
 }
 

@@ -23,13 +23,13 @@ pub enum LateMoveObstacle {
     #[strum(to_string = "no client has a lease")]
     NoLease,
     /// etcd checks the rights of `MoveLeader` in its db, which the defragmentation has locked.
-    #[strum(to_string = "with authentication, it can only be moved first")]
+    #[strum(to_string = "with authentication, etcd cannot move it during a defragmentation")]
     Authentication,
-    #[strum(to_string = "with this release of etcd, it can only be moved first")]
+    #[strum(to_string = "this etcd version cannot move it safely during a defragmentation")]
     OldRelease,
     #[strum(to_string = "too few other voters are known to be healthy")]
     TooFewVoters,
-    #[strum(to_string = "etcd did not say whether authentication is on")]
+    #[strum(to_string = "etcd did not report whether authentication is enabled")]
     NoResponse,
 }
 
@@ -40,14 +40,16 @@ impl PlanBuilder<'_> {
             return;
         }
         if !can_move_leader(&self.input.view) {
-            return self.add_consequence("This host cannot move the leader.");
+            return self.add_consequence("The leader is not moved: this host reaches too few voters.");
         }
         self.add_consequence(match self.plan.request.leader_move() {
             Some(true) => "The leader is moved before its defragmentation. A few writes can fail.".into(),
-            Some(false) => "The leader is not moved. Short leases can expire during its turn.".into(),
+            Some(false) => {
+                "The leader is not moved. Short leases can expire during its defragmentation.".into()
+            }
             None => format!(
                 "The leader is moved first if a stall above {} s is expected. Otherwise it can be moved \
-                 during its stall, to save the leases of clients.",
+                 during its stall, so that no lease of a client expires.",
                 LONG_STALL.as_secs()
             ),
         });

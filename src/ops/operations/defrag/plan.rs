@@ -155,7 +155,7 @@ impl<'a> PlanBuilder<'a> {
                     self.compact_step(Revision(earlier));
                 }
                 self.add_consequence(
-                    "The compaction is split, so that etcd reports what its first step has freed. The \
+                    "The compaction is split, so that etcd updates dbSizeInUse after its first step. The \
                      check of the disk space needs that value.",
                 );
             }
@@ -245,8 +245,11 @@ impl<'a> PlanBuilder<'a> {
         if view.has_no_space()
             && matches!(self.plan.request, PlanRequest::Defragment(DefragOptions { rule: Some(_), .. }))
         {
-            let next = command_step(&view, "run the recovery by hand", "recover nospace");
-            self.block("under NOSPACE no cluster lock keeps the jobs of the hosts apart", next);
+            let next = command_step(&view, "run the recovery manually", "recover nospace");
+            self.block(
+                "under NOSPACE there is no cluster lock, so the jobs of two hosts could run at once",
+                next,
+            );
         } else if view.has_no_space() {
             self.warn("under NOSPACE there is no cluster lock: make sure that no other host defragments now");
         }
@@ -266,7 +269,7 @@ impl<'a> PlanBuilder<'a> {
             self.add_consequence(format!("Reclaims about {reclaimable} of {size}{more}."));
             self.add_consequence(
                 "A member does not respond while it is being defragmented, but it still takes part in \
-                 Raft. It needs free disk space for a copy of what is in use.",
+                 Raft. It needs free disk space for a copy of its db size in use.",
             );
         }
         if targets > 1 {
@@ -278,11 +281,13 @@ impl<'a> PlanBuilder<'a> {
         if targets > 0
             && let Some(rule) = &options.rule
         {
-            self.add_consequence(format!("A member is skipped if {rule} is false when it is its turn."));
+            self.add_consequence(format!(
+                "A member is skipped if {rule} is false right before its defragmentation."
+            ));
         }
         if self.compacts() {
             self.add_consequence(
-                "The compaction removes old revisions. Watchers from an older revision are cancelled.",
+                "The compaction removes old revisions. Watches on a compacted revision are cancelled.",
             );
         }
     }
@@ -309,7 +314,9 @@ impl<'a> PlanBuilder<'a> {
             let voters = quantity(voters as u64, "voter");
             self.warn(format!("only {voters}: clients may have to wait while a member is defragmented"));
         } else if targets.len() > 1 || has_leader {
-            self.plan.confirm_reason.get_or_insert("the clients of each member wait during its turn".into());
+            self.plan
+                .confirm_reason
+                .get_or_insert("each member blocks its clients while it is defragmented".into());
         }
     }
 

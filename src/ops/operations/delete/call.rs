@@ -125,7 +125,7 @@ impl Deletion<'_> {
                 };
                 let commands = Part::Command(reclaim_commands(&self.call.poll.view(), Some(revision)));
                 let keys = quantity(self.size.keys, "key");
-                return Ok(sentence!("{keys} gone{created}. To free the space, run: {}", commands));
+                return Ok(sentence!("{keys} deleted{created}. To free the space, run: {}", commands));
             }
             Ok(revision) => format!(
                 "kept {} that a client changed after the plan: stop that client, then delete again. To \

@@ -43,7 +43,7 @@ impl PlanBuilder<'_> {
                 quantity(size.batch_keys(), "key")
             ));
         }
-        self.plan.confirm_reason = Some("only a snapshot can bring deleted keys back".into());
+        self.plan.confirm_reason = Some("only a snapshot can restore deleted keys".into());
         self.target_checks(target, &size);
         if request.is_resumed && request.directory.is_some() {
             self.warn("keep the snapshot of the first run: only it has the keys that are deleted already");

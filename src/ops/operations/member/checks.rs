@@ -191,9 +191,9 @@ fn keeps_quorum(change: &MemberChange, evidence: &ClusterEvidence) -> Condition 
 /// If that member is down, the user probably wants to give it new data.
 pub(super) fn url_is_taken(evidence: &ClusterEvidence, owner: &MemberView) -> Refusal {
     let next = match owner {
-        _ if owner.state.is_healthy() => "choose another".into(),
+        _ if owner.state.is_healthy() => "choose another peer URL".into(),
         _ if owner.learner || !has_started(owner) => {
-            member_step(evidence, "start it, or first remove it", "remove", owner)
+            member_step(evidence, "start that member, or first remove it", "remove", owner)
         }
         _ => advise_on_empty_member(evidence, owner).with_flags(&evidence.connection),
     };
@@ -222,8 +222,8 @@ fn may_be_gone(m: &MemberView) -> bool {
 /// A member that may still run is not offered for removal.
 fn advise_on_unhealthy_voter(evidence: &ClusterEvidence, except: Option<MemberId>) -> NextStep {
     match evidence.voters().find(|m| m.id != except && check_member(evidence, m) != Met) {
-        Some(m) if may_be_gone(m) => remove_if_gone(evidence, m).after("repair it first"),
-        _ => command_step(evidence, "repair it first", "diagnose"),
+        Some(m) if may_be_gone(m) => remove_if_gone(evidence, m).after("repair that member first"),
+        _ => command_step(evidence, "repair that member first", "diagnose"),
     }
 }
 
@@ -235,13 +235,16 @@ fn can_add(evidence: &ClusterEvidence, peer_urls: &[String]) -> Condition {
     if is_remote && let Some(m) = evidence.voters().find(|m| m.peer_urls == [DEFAULT_PEER_URL.into()]) {
         let reason = sentence!("the new member cannot reach {} at {DEFAULT_PEER_URL}", m);
         let update = format!("member update {} --peer-urls=URL", m.argument());
-        return failed(reason, command_step(evidence, "first give it the address of its host", &update));
+        return failed(
+            reason,
+            command_step(evidence, "first set its peer URL to the address of its host", &update),
+        );
     }
     if let Some(m) = evidence.members.iter().find(|m| m.listed && m.learner) {
         let by_user = if LearnerState::new(evidence, m) == LearnerState::Ready {
-            member_step(evidence, "first promote it", "promote", m)
+            member_step(evidence, "first promote the learner", "promote", m)
         } else {
-            "promote it when it has caught up".into()
+            "promote the learner when it has caught up".into()
         };
         let mut next = evidence.installation().by_owner(by_user, "wait until it is a voter".into());
         if may_be_gone(m) {
@@ -252,19 +255,26 @@ fn can_add(evidence: &ClusterEvidence, peer_urls: &[String]) -> Condition {
     // etcd before 3.5.30 and 3.6.11 refuses this too.
     // A replacement must know that before it removes a member.
     let next = advise_on_unhealthy_voter(evidence, None);
-    has_voters(evidence, None, evidence.voter_count(), "it counts for the quorum", next)
+    has_voters(
+        evidence,
+        None,
+        evidence.voter_count(),
+        "a voter that is down still counts for the quorum",
+        next,
+    )
 }
 
 /// etcd accepts a promotion from 90% of the leader's index on, also of a learner that is down.
 /// The learner counts for the quorum at once.
 fn check_learner(evidence: &ClusterEvidence, peer_urls: &[String]) -> Condition {
     let Some(m) = member_at(evidence, peer_urls) else {
-        return failed("the learner was removed", "add it again");
+        return failed("the learner was removed", "add the learner again");
     };
     match LearnerState::new(evidence, m) {
-        state if m.learner && state != LearnerState::Ready => {
-            not_yet(sentence!("{}: {}", m, state.describe()), "start it, and wait until it has caught up")
-        }
+        state if m.learner && state != LearnerState::Ready => not_yet(
+            sentence!("{}: {}", m, state.describe()),
+            "start the learner, and wait until it has caught up",
+        ),
         _ => Met,
     }
 }
@@ -293,12 +303,12 @@ fn can_update(evidence: &ClusterEvidence, id: MemberId, peer_urls: &[String], qu
                 "{} is a learner, and etcd before 3.5.31 and 3.6.12 promotes a learner when it is updated",
                 m
             ),
-            "remove it, and add it with the new URL",
+            "remove the learner, and add it with the new URL",
         );
     }
     let mut owners = peer_urls.chunks(1).filter_map(|url| member_at(evidence, url));
     if let Some(other) = owners.find(|other| other.id != m.id) {
-        return failed(sentence!("{} has this peer URL", other), "choose another");
+        return failed(sentence!("{} has this peer URL", other), "choose another peer URL");
     }
     if evidence.voter_count() == 1 {
         return Met;
@@ -332,7 +342,7 @@ fn is_follower(view: &ClusterView, m: &MemberView) -> Condition {
     if view.leader != m.id {
         return Met;
     }
-    failed(sentence!("{} is the leader", m), "plan it again, so that the leader is moved first")
+    failed(sentence!("{} is the leader", m), "make a new plan, so that the leader is moved first")
 }
 
 pub(in crate::ops) fn check_after(

@@ -65,7 +65,7 @@ impl PlanBuilder<'_> {
                 (
                     "Promotion",
                     view.named(*member),
-                    sentence!("The learner gets a vote when it has caught up ({}).", state.describe()),
+                    sentence!("The learner becomes a voter when it has caught up ({}).", state.describe()),
                 )
             }
             MemberRequest::Update { member, peer_urls } => (
@@ -347,7 +347,7 @@ impl MemberPlanner<'_, '_> {
             && namesake != member_at(&self.expected, peer_urls)
         {
             let next = if other.state.is_healthy() || other.learner {
-                "choose another".into()
+                "choose another name".into()
             } else {
                 let replace =
                     Means::Etcdtop(format!("member replace {} --peer-urls={urls}", other.argument()));

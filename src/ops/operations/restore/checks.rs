@@ -77,7 +77,7 @@ impl RestoreChecks {
                     SnapshotMetadata::path_of(&restore.request.file).display()
                 )),
                 _ => NextStep::shell(
-                    "find another one",
+                    "find another snapshot",
                     format!("etcdtop snapshot list {}", quoted_path(file.parent().unwrap_or(file))),
                 ),
             };
@@ -88,7 +88,7 @@ impl RestoreChecks {
         if restore.platform.manager_of(&restore.data.path).is_some() {
             self.block(
                 "a distribution of Kubernetes manages this data directory",
-                "name it with --installation, to get its manual",
+                "use --installation KIND to get the manual of that distribution",
             );
         }
         self.check_metadata(file, restore.metadata.as_ref());
@@ -139,7 +139,9 @@ impl RestoreChecks {
             let from = pods.running.display();
             let to = pods.stopped.display();
             self.block(
-                format!("{from} and {to} are on different disks, so a rename cannot move the manifests"),
+                format!(
+                    "{from} and {to} are on different file systems, so a rename cannot move the manifests"
+                ),
                 restore.advice_to_stop_pods(None),
             );
         }
@@ -195,8 +197,8 @@ impl RestoreChecks {
         let wal = used.display();
         if let Some(named) = request.wal_dir.as_deref().filter(|named| has_foreign_link(named)) {
             return self.block(
-                format!("{} has a link of another user", named.display()),
-                "check where it leads, and name that path with --wal-dir",
+                format!("{} contains a symlink of another user", named.display()),
+                "check the target of the symlink, and pass that path as --wal-dir",
             );
         }
         match wal_setting {
@@ -368,8 +370,10 @@ impl RestoreChecks {
             if is_mount_root(path)
                 || path.symlink_metadata().is_ok_and(|stat| !stat.is_dir() || Some(stat.dev()) != device)
             {
-                let reason =
-                    format!("{} is a link or a mount point, which a rename cannot replace", path.display());
+                let reason = format!(
+                    "{} is a symlink or a mount point, which a rename cannot replace",
+                    path.display()
+                );
                 let next = NextStep::from("replace it by a directory with a copy of its files")
                     .then("remove a mount from fstab too, or the old files return at the next boot");
                 self.block(reason, next);
@@ -400,7 +404,10 @@ impl RestoreChecks {
                 )];
                 lines.extend(reasons.iter().map(ToString::to_string));
                 lines.extend(restore.release.is_none().then(|| "It also works for etcd 3.4".into()));
-                self.block(lines.join(". "), "take it from the release archive of etcd, and use --etcdutl");
+                self.block(
+                    lines.join(". "),
+                    "take etcdutl from the release archive of etcd, and use --etcdutl",
+                );
             }
         }
     }
@@ -414,7 +421,7 @@ impl RestoreChecks {
             for copy in pods.copies(must_stop, &restore.data.path) {
                 self.block(
                     format!("the kubelet also reads {}, so its pod would not stop", copy.display()),
-                    "move it out of that directory",
+                    "move that file out of the manifest directory",
                 );
             }
         }
@@ -432,7 +439,9 @@ impl RestoreChecks {
                 return self.block_unknown_pod(
                     restore,
                     format!("the settings of etcd's static pod are unknown, because {e}"),
-                    restore.advice_to_stop_pods(None).after("continue only if you cannot correct that"),
+                    restore
+                        .advice_to_stop_pods(None)
+                        .after("continue only if you cannot correct the manifest of etcd"),
                 );
             }
         };
@@ -440,7 +449,9 @@ impl RestoreChecks {
             let (reason, next) = match pod.manifest.mount_in_data(&pod.settings) {
                 None => (
                     "has no --data-dir in a hostPath without subPath".into(),
-                    restore.advice_to_stop_pods(None).after("continue only if you cannot correct that"),
+                    restore
+                        .advice_to_stop_pods(None)
+                        .after("continue only if you cannot correct the manifest of etcd"),
                 ),
                 Some(at) => (
                     format!("has a separate volume at {}, which would keep its old files", at.display()),
@@ -466,7 +477,10 @@ impl RestoreChecks {
         for name in
             MANIFESTS.iter().filter(|n| pods.running.join(n).exists() && pods.stopped.join(n).exists())
         {
-            self.block(format!("{name} is also in {}", pods.stopped.display()), "move the older one away");
+            self.block(
+                format!("{name} is also in {}", pods.stopped.display()),
+                "move the older manifest away",
+            );
         }
         self.check_flags_and_image(restore, pod);
         self.check_api_server(restore);
@@ -506,10 +520,10 @@ impl RestoreChecks {
             && found != needed
         {
             let line = format!(
-                "the snapshot is of etcd {}.{}, and the static pod runs {}.{}",
+                "the snapshot is from etcd {}.{}, and the static pod runs {}.{}",
                 needed.0, needed.1, found.0, found.1
             );
-            self.block_or_warn(found < needed, line, "change its image");
+            self.block_or_warn(found < needed, line, "change the image of the static pod");
         }
     }
 

@@ -47,7 +47,7 @@ pub enum RestoreRunError {
     Damaged(Damage),
     #[error("the restored database has revision {found}, not {expected}")]
     WrongRevision { found: i64, expected: i64 },
-    #[error("{0}: look at crictl ps -a and at the log of the kubelet")]
+    #[error("{0}: check crictl ps -a and the kubelet log")]
     KubeletTimeout(&'static str),
     #[error("etcd runs without the restored data, so no API server was started")]
     OtherData,

@@ -142,7 +142,7 @@ impl GuidedRecovery {
             self.checks.warn(format!("{reason}: that user can choose the data that you restore"));
         }
         if let Err(e) = self.check_snapshot(path, peer_urls) {
-            let next = NextStep::shell("find another one", "etcdtop snapshot list");
+            let next = NextStep::shell("find another snapshot", "etcdtop snapshot list");
             self.checks.block(format!("the snapshot is not valid: {e}"), next);
         }
     }

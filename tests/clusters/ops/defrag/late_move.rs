@@ -99,7 +99,7 @@ async fn late_move_works_on_older_versions() {
 async fn leader_that_could_revoke_live_leases_stays() {
     let cluster = TestCluster::with_version("3.4").await;
     cluster.etcdctl(&["lease", "grant", "600"]);
-    assert_leader_stays(&cluster, cluster.leader(), &[], "with this release").await;
+    assert_leader_stays(&cluster, cluster.leader(), &[], "this etcd version").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -134,7 +134,7 @@ fn dry_run_finds_manifests_that_cannot_be_moved() {
     fs::write(host.path("etcd.yaml"), POD.replace("HOST_PATH", host.path("data").to_str().unwrap())).unwrap();
     let mount = r#"cd "$0" && mount -t tmpfs disk manifests && cp etcd.yaml manifests"#;
     for (more, says) in [
-        ("", "are on different disks"),
+        ("", "are on different file systems"),
         (" && mount -o remount,ro,bind manifests", "mount its disk read-write"),
     ] {
         let output = run_after_mount(&host, &format!("{mount}{more}"), "--static-pods --dry-run");

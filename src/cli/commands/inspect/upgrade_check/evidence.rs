@@ -96,7 +96,7 @@ async fn read_stores(
             Some(directories) => read_lists(reader, m, directories).await.map_err(|e| e.to_string()),
             None => {
                 let size = m.db_size().map_or_else(String::new, |size| format!(" ({size})"));
-                Err(format!("--no-snapshots leaves out the snapshot of {label}{size}"))
+                Err(format!("--no-snapshots skips the snapshot of {label}{size}"))
             }
         };
         stores.push(MemberStores { label, is_upgraded: false, lists, v2: read_v2(&reader.dialer, m).await });
