@@ -61,6 +61,12 @@ fn is_refused(flag: &str, command: &str) -> bool {
     }
 }
 
+/// A flag or a command that selects the cluster without the kubeconfig, also in `kubectl etcdtop`.
+enum ClusterSource {
+    Flag(&'static str),
+    LocalCommand(&'static str),
+}
+
 impl Cli {
     /// The command line. A command hides the global flags that it refuses.
     pub fn grammar() -> clap::Command {
@@ -89,22 +95,22 @@ impl Cli {
         cli
     }
 
-    /// Returns the flag or command that selects the cluster without the kubeconfig, also in
-    /// `kubectl etcdtop`.
-    fn other_cluster_source(&self) -> Option<&'static str> {
+    fn other_cluster_source(&self) -> Option<ClusterSource> {
         let global = &self.global;
         let names_pods = global.namespace.is_some() || global.plugin.selector.is_some();
         Some(match &self.command {
-            _ if !global.endpoints.is_empty() => "--endpoints",
-            _ if global.discovery_srv.is_some() => "--discovery-srv",
-            _ if global.all_contexts => "--all-contexts",
-            Some(Command::Recover { command: RecoverCommand::Quorum(_) }) => "recover quorum",
+            _ if !global.endpoints.is_empty() => ClusterSource::Flag("--endpoints"),
+            _ if global.discovery_srv.is_some() => ClusterSource::Flag("--discovery-srv"),
+            _ if global.all_contexts => ClusterSource::Flag("--all-contexts"),
+            Some(Command::Recover { command: RecoverCommand::Quorum(_) }) => {
+                ClusterSource::LocalCommand("recover quorum")
+            }
             Some(Command::Snapshot { command: SnapshotCommand::Restore(args) })
                 if !names_pods || args.has_local_target() =>
             {
-                "snapshot restore"
+                ClusterSource::LocalCommand("snapshot restore")
             }
-            Some(Command::Lab(_)) => "lab",
+            Some(Command::Lab(_)) => ClusterSource::LocalCommand("lab"),
             _ => return None,
         })
     }
@@ -125,13 +131,10 @@ impl Cli {
         let Some(name) = names.first() else { return Ok(()) };
         let flag = name.replace('_', "-");
         Err(match self.other_cluster_source() {
-            Some(other) if other.starts_with("--") => {
-                usage_error!(
-                    "--{flag} selects a cluster in Kubernetes, and {other} selects another one: remove one \
-                     of them"
-                )
-            }
-            Some(command) => usage_error!(
+            Some(ClusterSource::Flag(other)) => usage_error!(
+                "--{flag} selects a cluster in Kubernetes, and {other} selects another one: remove one of them"
+            ),
+            Some(ClusterSource::LocalCommand(command)) => usage_error!(
                 "--{flag} does not apply: {command} works on the host where it runs. Run it there, without \
                  --{flag}"
             ),
@@ -212,7 +215,7 @@ fn after_help(program: &str) -> String {
 
 /// Each command is in one group of `etcdtop -h`.
 pub const GROUPS: [(&str, &[&str]); 5] = [
-    ("Look", &["status", "health", "diagnose", "keys", "writers", "get", "upgrade-check", "endpoint"]),
+    ("Inspect", &["status", "health", "diagnose", "keys", "writers", "get", "upgrade-check", "endpoint"]),
     ("Maintain", &["compact", "defrag", "snapshot", "alarms", "recover", "delete", "check"]),
     ("Members", &["member", "move-leader"]),
     ("Learn", &["lab", "record", "replay"]),
@@ -233,7 +236,7 @@ pub enum Command {
     UpgradeCheck(UpgradeCheckArgs),
     /// Count keys by resource or namespace, show their sizes, or list them
     Keys(KeysArgs),
-    /// Watch for some seconds, and show who writes which keys
+    /// Watch for some seconds, and show which clients write which keys
     Writers(WritersArgs),
     /// List or disarm alarms
     #[command(alias = "alarm")]
@@ -242,7 +245,7 @@ pub enum Command {
         #[command(subcommand)]
         command: Option<AlarmsCommand>,
     },
-    /// Remove old revisions, and wait until every member has done so
+    /// Compact the key history, and wait until every member has removed the old revisions
     #[command(alias = "compaction")]
     Compact(CompactArgs),
     /// Defragment all or some members, one at a time, the leader last
@@ -266,7 +269,7 @@ pub enum Command {
     },
     /// Move the leader to another member, and wait until all members report it
     MoveLeader(MoveLeaderArgs),
-    /// Measure how fast the cluster writes
+    /// Measure write throughput and latency
     Check {
         #[command(subcommand)]
         command: CheckCommand,

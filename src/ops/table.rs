@@ -218,7 +218,7 @@ impl StepKind {
                 needs_all_members: true,
             },
             Self::MoveLeader => StepProperties {
-                label: "make leader",
+                label: "move leader",
                 clients: ClientImpact::Rolling,
                 route: Route::CurrentLeader,
                 lost_response: LostResponse::Poll,
@@ -315,7 +315,7 @@ impl StepKind {
 impl StepAction {
     /// Returns the value of `action` in JSON reports.
     pub fn name(&self) -> &'static str {
-        self.member_change().map_or_else(|| self.into(), Into::into)
+        if let Self::Member { change } = self { change.into() } else { self.into() }
     }
 
     /// Returns `None` unless the step changes the member list.

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 
 use super::old_snapshots::OldSnapshots;
-use super::report::{self, RunReport, RunResult, StepJson};
+use super::report::{self, ReportedState, RunReport, RunResult, StepJson};
 use super::text::{format_perf, format_plan, note_width};
 use crate::cli::exit::Exit;
 use crate::cli::output::{self, or_dash, prefixed, print, print_json, table, warn_if_unwritten};
@@ -217,9 +217,13 @@ impl CommandRun {
 }
 
 fn result_row(s: &StepJson<'_>) -> [String; 6] {
-    let state = s.state.as_ref().replace('_', " ");
+    let state = match s.state {
+        ReportedState::NotStarted => "not started",
+        ReportedState::NotNeeded => "not needed",
+        _ => s.state.as_ref(),
+    };
     let took = s.took_ms.map(|ms| latency(Duration::from_millis(ms)));
-    [s.step.to_string(), s.title.clone(), state, or_dash(s.before), or_dash(s.after), or_dash(took)]
+    [s.step.to_string(), s.title.clone(), state.into(), or_dash(s.before), or_dash(s.after), or_dash(took)]
 }
 
 /// Returns the result as text: the plan of a dry run, otherwise the steps with their results.
@@ -233,7 +237,7 @@ fn format_result(run: &CommandRun, report: &RunReport<'_>) -> String {
     }
     let rows = report.steps.iter().map(result_row);
     if run.plan.as_ref().is_some_and(|plan| plan.request.is_member_operation()) {
-        return table(&["STEP", "WHAT", "RESULT"], rows, &[0]);
+        return table(&["STEP", "ACTION", "RESULT"], rows, &[0]);
     }
     if let Some(perf) = report.perf {
         return format_perf(perf);
@@ -241,7 +245,7 @@ fn format_result(run: &CommandRun, report: &RunReport<'_>) -> String {
     if report.steps.is_empty() {
         return String::new();
     }
-    let mut out = table(&["STEP", "WHAT", "RESULT", "BEFORE", "AFTER", "TOOK"], rows, &[0, 3, 4, 5]);
+    let mut out = table(&["STEP", "ACTION", "RESULT", "BEFORE", "AFTER", "TOOK"], rows, &[0, 3, 4, 5]);
     out += &prefixed("skipped: ", &report.skipped);
     for note in run.operation.iter().flat_map(Operation::result_notes) {
         out.push_str(&format!("{note}\n"));
@@ -294,7 +298,7 @@ mod tests {
         };
         let json = serde_json::to_value(run.report()).unwrap();
         assert_eq!(json["journal_error"], "disk full");
-        assert_eq!(json["title"], "Rolling defragmentation of prod-eu1");
+        assert_eq!(json["title"], run.plan.as_ref().unwrap().title.to_string());
         for field in ["/skipped/0", "/checks/0/line", "/steps/0/title", "/steps/0/reason", "/steps/0/note"] {
             assert_eq!(*json.pointer(field).unwrap(), text.to_string(), "{field}");
         }

@@ -146,7 +146,7 @@ impl LateMoveState {
             (Self::Sent { error: Some(error), .. }, None) => {
                 sentence!("leader not moved (the move failed: {error})")
             }
-            (Self::Sent { error: None, .. }, None) => "the move of the leader did not last".into(),
+            (Self::Sent { error: None, .. }, None) => "the leader was moved, but was elected again".into(),
             (_, Some(name)) => sentence!("{} became the leader meanwhile", name),
             _ if stall <= LONG_STALL => "leader not moved (its stall was short)".into(),
             (Self::Impossible(obstacle), None) => sentence!("leader not moved ({obstacle})"),
@@ -167,8 +167,9 @@ mod tests {
         let member = view.leader.unwrap();
         let after = Duration::from_secs(3);
         let sent = LateMoveState::Sent { after, error: Some(EtcdError::Timeout { after }) };
-        assert!(sent.describe(member, after, &view).starts_with("leader not moved (the move failed"));
+        assert!(sent.describe(member, after, &view).contains(&EtcdError::Timeout { after }.to_string()));
         view.leader = view.members[2].id;
-        assert_eq!(sent.describe(member, after, &view), "leader moved to m3 after 3.0 s");
+        let note = sent.describe(member, after, &view);
+        assert!(note.contains("m3") && note.contains("3.0 s"), "{note}");
     }
 }

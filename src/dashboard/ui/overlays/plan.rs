@@ -123,7 +123,7 @@ fn effect(state: &State, dialog: &PlanDialog) -> Vec<Sentence> {
     // Without a row for each member, the sentence has the longest time.
     let longest = defragmented.iter().filter_map(|step| step.forecast).max_by_key(|stall| stall.longest());
     let waits = match longest {
-        Some(forecast) if !has_member_rows(plan) => sentence!("{} ({forecast}).", stall),
+        Some(forecast) if !has_member_rows(plan) => sentence!("{}: {forecast}.", stall),
         _ => sentence!("{}.", stall),
     };
     let sentences = match (&plan.request, compaction) {
