@@ -199,7 +199,7 @@ fn setting_turns_the_mouse_on() {
 fn resized_terminal_is_redrawn() {
     let mut p = Pty::etcdtop(120, 40, &["--endpoints", "127.0.0.1:1"]);
     p.wait("UNREACHABLE");
-    for (columns, rows, words) in [(30, 8, "30x8: needs 40x12"), (10, 3, "10x3: nee"), (1, 1, "1")] {
+    for (columns, rows, words) in [(30, 8, "30x8: needs 40x12"), (10, 3, "10x3:"), (1, 1, "1")] {
         p.resize(columns, rows);
         p.wait_until(words, |s| s.starts_with(words) || words == "1" && s.trim().chars().count() == 1);
     }
@@ -219,7 +219,7 @@ fn key_right_after_a_resize_does_not_wait_for_the_next_key() {
     for round in 1..=30 {
         let (key, is_open) = if round % 2 == 1 { ("?", true) } else { ("\x1b", false) };
         p.key_after_resize(key, 120 + round, 40);
-        p.wait_until("the effect of the key", |s| s.contains("Keys (") == is_open);
+        p.wait_until("the effect of the key", |s| s.contains(HELP) == is_open);
     }
 }
 

@@ -99,7 +99,8 @@ pub fn current_steps(state: &State, finding: &Finding) -> (NextStep, Option<Stri
         .filter(|m| finding.members.is_empty() || finding.members.contains(&MemberKey::of(m)));
     let has_log = members.any(|m| view.log_of(m).is_some());
     let next = if has_log { finding.next.clone().with_log_screen() } else { finding.next.clone() };
-    let key = state.step_action(&next)
+    let key = state
+        .step_action(&next)
         .filter(|id| *id != ActionId::Show(state.screen))
         .and_then(|id| possible_key(state, id));
     (next, key)
