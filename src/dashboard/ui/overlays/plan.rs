@@ -10,19 +10,19 @@ use super::window::{dialog_columns, draw_dialog, field_mark, name_prompt};
 use crate::dashboard::state::overlay::plan::{PlanDialog, PlanField};
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::panes::recovery_plan;
-use crate::dashboard::ui::style::{KEY, LEADER, Mark, PLAIN, WARNING};
+use crate::dashboard::ui::style::{KEY, Mark, PLAIN, WARNING};
 use crate::dashboard::ui::surface::Surface;
 use crate::dashboard::ui::text::keys::{arrows, hints, input_line};
 use crate::dashboard::ui::text::lines::{
     StyledLine, align, fit_middle, hang, marked, muted, pad, spans, styled, width, wrap,
 };
-use crate::dashboard::ui::text::names::{MAX_NAME_WIDTH, member_style, name, render};
+use crate::dashboard::ui::text::names::{MAX_NAME_WIDTH, member_style, name, render, role_suffix};
 use crate::dashboard::ui::text::values::{count, value};
 use crate::dashboard::ui::widgets::bar::two_part_bar;
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::printable;
 use crate::model::units::{age, quantity, thousands, time_between};
-use crate::model::{Bytes, Role, Sentence, sentence};
+use crate::model::{Bytes, Sentence, sentence};
 use crate::ops::dispatch::dialog_title;
 use crate::ops::operations::defrag::leader::should_move_first;
 use crate::ops::plan::{CheckResult, Plan, PlanRequest, StepAction, VerifyLevel};
@@ -275,16 +275,11 @@ fn member_rows(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLi
     let largest = members.clone().filter_map(|(_, step)| step.before).max().unwrap_or_default();
     let rows = |bar_width| {
         align((1..).zip(members.clone()).map(|(number, (m, step))| {
-            let role = match m.role {
-                Role::Leader => format!(" {LEADER}"),
-                Role::Learner => " learner".into(),
-                _ => String::new(),
-            };
             let shares = [step.after.or(step.before), step.before]
                 .map(|size| size.unwrap_or_default().share_of(largest));
             [
                 muted(format!("{number}")),
-                spans![name(state, m, MAX_NAME_WIDTH), role],
+                spans![name(state, m, MAX_NAME_WIDTH), role_suffix(m)],
                 spans![format!("{:>8}", value(step.before).to_string()), " → ", value(step.after)],
                 two_part_bar(shares, bar_width, member_style(state, m.id)),
                 spans![step.forecast.map(|forecast| forecast.to_string())],

@@ -47,16 +47,16 @@ fn when(state: &State, finding: &Finding) -> Option<String> {
         _ => {
             let since = finding.since.unwrap_or(finding.life.extent()?.from);
             // A state that the first view has shown can be much older.
-            let is_bound = finding.since.is_none() && state.shown.history().is_at_start(since);
+            let is_lower_bound = finding.since.is_none() && state.shown.history().is_at_start(since);
             match state.shown.time_since(since) {
                 time if time.as_secs() == 0 => "now".into(),
-                time => format!("for {}{}", if is_bound { ">" } else { "" }, age(time)),
+                time => format!("for {}{}", if is_lower_bound { ">" } else { "" }, age(time)),
             }
         }
     })
 }
 
-/// Returns a finding in at most `rows`. It leaves out the time first, and then the details.
+/// Returns a finding in at most `rows`. Its details and its time are shown if they fit.
 fn finding_lines(state: &State, finding: &Finding, columns: u16, rows: u16) -> Vec<StyledLine> {
     let (mark, style) = match finding.life.stage {
         LifeStage::Ended => (Mark::Done, MUTED),
@@ -75,7 +75,7 @@ fn finding_lines(state: &State, finding: &Finding, columns: u16, rows: u16) -> V
         let short = render(state, &text.shorten(room.into()));
         // The start of a long reason says more than an empty row.
         let is_row_free = group.is_none() && width(&short) + columns <= room + 2;
-        return wrapped(if is_row_free { render(state, &text) } else { short }, rows);
+        lines = wrapped(if is_row_free { render(state, &text) } else { short }, rows);
     }
     let time = muted(when(state, finding).map(|time| format!("  {time}")));
     match lines.last_mut().filter(|last| width(last) + width(&time) <= columns) {
@@ -102,8 +102,9 @@ pub fn draw_findings(state: &State, area: Rect, surface: &mut Surface) {
         };
         return surface.line(inner, muted(text));
     }
-    // If rows are short, the header's finding is not repeated.
-    if findings.len() > inner.height.into() && Some(findings[0]) == explained_finding(state) {
+    // The finding of the header is not repeated in place of another problem.
+    let hides_problem = findings.get(usize::from(inner.height)).is_some_and(|f| f.is_problem());
+    if hides_problem && Some(findings[0]) == explained_finding(state) {
         findings.remove(0);
     }
     findings.truncate(inner.height.into());

@@ -10,7 +10,7 @@ use crate::dashboard::state::list::SortColumn;
 use crate::dashboard::state::queries::operation_progress::shown_defragmentations;
 use crate::dashboard::ui::style::{BADGE, LEADER, Mark, OK, PLAIN, SELECTED, UNKNOWN};
 use crate::dashboard::ui::text::lines::{StyledLine, bold, marked, muted, spans, styled, width};
-use crate::dashboard::ui::text::names::{is_defragmenting, member_style, name, names_width, shown_state};
+use crate::dashboard::ui::text::names::{is_defragmenting, member_style, name, names_width, role_suffix, shown_state};
 use crate::dashboard::ui::text::values::{member_value, value, warn_if};
 use crate::dashboard::ui::widgets::grid::MEDIUM;
 use crate::dashboard::ui::widgets::table::{Column, TablePane};
@@ -91,11 +91,7 @@ pub fn name_column<'a>(state: &'a State, title: &str) -> MemberColumn<'a> {
 pub fn name_with_role(state: &State) -> MemberColumn<'_> {
     let suffix = if state.shown.view.members.iter().any(|m| m.role == Role::Learner) { 8 } else { 2 };
     let cell = move |m: &MemberView, columns: u16| {
-        let role = match m.role {
-            Role::Leader => bold(format!(" {LEADER}")),
-            Role::Learner => muted(" learner"),
-            _ => spans![""],
-        };
+        let role = role_suffix(m);
         spans![name(state, m, columns.saturating_sub(width(&role))), role]
     };
     Column::sized("NAME", 0, 6 + suffix..=names_width(state) + suffix, cell).sort_by(SortColumn::Name)

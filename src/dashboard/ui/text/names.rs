@@ -2,14 +2,14 @@
 
 use ratatui::style::Style;
 
-use super::lines::{StyledLine, fit, fit_middle, join, spans, styled, to_u16, width};
+use super::lines::{StyledLine, bold, fit, fit_middle, join, muted, spans, styled, to_u16, width};
 use super::values::find_signal;
 use crate::dashboard::state::State;
-use crate::dashboard::ui::style::{KEY, MEMBERS, Mark, PLAIN};
+use crate::dashboard::ui::style::{KEY, LEADER, MEMBERS, Mark, PLAIN};
 use crate::diagnose::signals::Signal;
 use crate::diagnose::{Finding, FindingKind, Layer, Pane, worst_problem_of};
 use crate::model::log::Cause;
-use crate::model::{MemberId, MemberKey, MemberState, MemberView, NamedMember, Part, Sentence};
+use crate::model::{MemberId, MemberKey, MemberState, MemberView, NamedMember, Part, Role, Sentence};
 
 /// A column of names is at most this wide.
 pub const MAX_NAME_WIDTH: u16 = 22;
@@ -33,6 +33,15 @@ pub fn by_label(state: &State, label: &str) -> StyledLine {
 /// Returns the short name of a member, cut to `columns`.
 pub fn name(state: &State, m: &MemberView, columns: u16) -> StyledLine {
     styled(fit_name(&state.shown.view.members, &m.label(), columns), member_style(state, m.id))
+}
+
+/// Returns the mark of the leader or of a learner, which follows its name.
+pub fn role_suffix(m: &MemberView) -> StyledLine {
+    match m.role {
+        Role::Leader => bold(format!(" {LEADER}")),
+        Role::Learner => muted(" learner"),
+        _ => spans![""],
+    }
 }
 
 /// Cuts the middle of a label. If another member would look the same, it ends with the number of its row.

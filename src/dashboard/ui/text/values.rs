@@ -33,7 +33,7 @@ pub fn find_signal(name: &str) -> Option<&'static Signal> {
 }
 
 /// Returns the text of a number with its colour, and two columns for its mark.
-pub fn judged(signal: &Signal, number: f64, text: impl Display) -> StyledLine {
+pub fn with_severity(signal: &Signal, number: f64, text: impl Display) -> StyledLine {
     let is_stall = signal.stall.is_some_and(|limit| number >= limit);
     let (symbol, style) =
         match if is_stall { Some(Severity::Critical) } else { signal.limits.severity(number) } {
@@ -56,7 +56,7 @@ pub fn highest<'a>(readings: impl IntoIterator<Item = &'a Reading>, aggregate: A
     if aggregate == Aggregate::SinceStart && !reading.signal.is_latency() {
         return spans![text, "  "];
     }
-    judged(reading.signal, number, text)
+    with_severity(reading.signal, number, text)
 }
 
 /// Returns the value of a signal on one member. Of several peers or methods, it is the highest.
@@ -118,7 +118,7 @@ mod tests {
     fn worse_value_never_looks_better() {
         let fsync = find_signal(names::FSYNC).unwrap();
         let looks =
-            [0.009, 0.016, 0.021, 0.05, 0.6, 1.9].map(|seconds| judged(fsync, seconds, String::new()));
+            [0.009, 0.016, 0.021, 0.05, 0.6, 1.9].map(|seconds| with_severity(fsync, seconds, String::new()));
         let expected =
             [("  ", PLAIN), (" •", PLAIN), (" •", PLAIN), (" •", WARNING), (" ▲", WARNING), (" ✖", CRITICAL)];
         assert_eq!(looks, expected.map(|(text, style)| styled(text, style)));

@@ -117,7 +117,7 @@ impl<'a, R: 'a> Column<'a, R> {
 }
 
 /// Returns the columns that fit into `room`, each with its width. The sorted one always stays.
-fn fit_columns<'a, R: 'a>(
+fn choose_columns<'a, R: 'a>(
     state: &State,
     columns: Vec<Column<'a, R>>,
     rows: &[&R],
@@ -223,7 +223,7 @@ impl<'a, R> TablePane<'a, R> {
             &rows[near.start..rows.len().min(near.end.max(MEASURED_ROWS))],
         ];
         let columns =
-            fit_columns(state, std::mem::take(&mut self.columns), &measured.concat(), area.width - 4);
+            choose_columns(state, std::mem::take(&mut self.columns), &measured.concat(), area.width - 4);
         let headings: Vec<_> = columns.iter().map(|(column, width)| column.heading(*width)).collect();
         let heading_rows = to_u16(headings.iter().map(Text::height).max().unwrap_or(0));
         let heading_rows = if has_headings { heading_rows.min(height - 1) } else { 0 };
