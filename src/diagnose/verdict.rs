@@ -87,11 +87,11 @@ fn describe_missing_majority(view: &ClusterView) -> Option<String> {
     let (quorum, voters) = (view.quorum()?, view.voter_count());
     if view.may_need_hung_voters() {
         return Some(format!(
-            "only {possible} of {voters} voters respond to this host, but a leader is reported"
+            "at most {possible} of {voters} voters respond to this host, but a leader is reported"
         ));
     }
     (possible < quorum)
-        .then(|| format!("only {possible} of {voters} voters are healthy, {quorum} are needed"))
+        .then(|| format!("at most {possible} of {voters} voters are healthy, {quorum} are needed"))
 }
 
 /// Returns the row of a cluster in the fleet. Keys do not work there, so the next step has none.

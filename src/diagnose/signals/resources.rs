@@ -308,8 +308,8 @@ pub(super) static SIGNALS: &[Signal] = &[
         needs_host: true,
         measure: Level(memory_use),
         limits: Limits::warning(MAX_MEMORY_SHARE, MAX_MEMORY_SHARE),
-        text: "etcd uses {} of its memory limit",
-        past_text: "etcd used {} of its memory limit",
+        text: "etcd uses {} of the memory available to it",
+        past_text: "etcd used {} of the memory available to it",
         meaning: "The limit is that of its cgroup, or the RAM of the host. Near it, reads miss the page \
             cache. At the limit, etcd is OOM-killed.",
         next: &[FixedStep::advice("give it more memory, and look for slow watchers and large ranges")],

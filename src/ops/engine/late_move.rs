@@ -146,7 +146,7 @@ impl LateMoveState {
             (Self::Sent { error: Some(error), .. }, None) => {
                 sentence!("leader not moved (the move failed: {error})")
             }
-            (Self::Sent { error: None, .. }, None) => "the leader was moved, but was elected again".into(),
+            (Self::Sent { error: None, .. }, None) => "the move of the leader did not last".into(),
             (_, Some(name)) => sentence!("{} became the leader meanwhile", name),
             _ if stall <= LONG_STALL => "leader not moved (its stall was short)".into(),
             (Self::Impossible(obstacle), None) => sentence!("leader not moved ({obstacle})"),

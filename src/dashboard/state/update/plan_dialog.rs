@@ -65,6 +65,7 @@ fn resume(state: &mut State) {
     };
     match history.remaining_request(interrupted, &state.newest().view) {
         Ok(request) => open_request(state, request, Some(interrupted.clone())),
+        Err(reason) if interrupted.request.is_none() => state.show_error(reason.to_string()),
         Err(reason) => state.show_message(format!("nothing left to resume: {reason}")),
     }
 }

@@ -13,7 +13,7 @@ use crate::dashboard::ui::style::NEUTRAL;
 use crate::dashboard::ui::surface::{Surface, text_columns, title};
 use crate::dashboard::ui::text::lines::{StyledLine, muted, spans, styled, width};
 use crate::dashboard::ui::text::names::{member_style, name_of};
-use crate::dashboard::ui::text::values::{find_signal, highest, with_severity, per_second, value};
+use crate::dashboard::ui::text::values::{find_signal, highest, per_second, value, with_severity};
 use crate::dashboard::ui::theme::can_tell_lines_apart;
 use crate::dashboard::ui::widgets::chart::{Series, TimeChart, axis_of, tick_label};
 use crate::dashboard::ui::widgets::time_axis::{TimeAxis, Values, newest, peak};
@@ -125,7 +125,9 @@ pub fn draw_writes(state: &State, area: Rect, surface: &mut Surface, start: Opti
         Some(_) => newest(axis.current(&values)),
         None => state.shown.history().write_rate(),
     };
-    let now = now.zip(find_signal(names::WRITES)).map(|(rate, of)| with_severity(of, rate, per_second(rate) + "/s"));
+    let now = now
+        .zip(find_signal(names::WRITES))
+        .map(|(rate, of)| with_severity(of, rate, per_second(rate) + "/s"));
     let caption = match start.and_then(|start| rate_before(&axis, start)) {
         Some(rate) => Some(format!("{}/s before", per_second(rate))),
         None => peak(&values).map(|rate| format!("max {}/s", per_second(rate))),
@@ -204,7 +206,8 @@ pub fn draw_latency_of_others(
         axis.highest(periods, state.shown.interval * 2)
     });
     let now = chart.series.iter().filter_map(|series| newest(axis.current(&series.values))).reduce(f64::max);
-    let now = now.map_or_else(|| value(None::<&str>), |now| with_severity(signal, now, signal.unit.format(now)));
+    let now =
+        now.map_or_else(|| value(None::<&str>), |now| with_severity(signal, now, signal.unit.format(now)));
     let name = if area.width < 50 { "Latency of the others" } else { "Latency of the other members" };
     let title = chart_title(&axis, area, name, now);
     TimeChart { title, limit: limit_of(signal), ..chart }.draw(state, area, surface);

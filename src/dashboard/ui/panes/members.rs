@@ -10,7 +10,9 @@ use crate::dashboard::state::list::SortColumn;
 use crate::dashboard::state::queries::operation_progress::shown_defragmentations;
 use crate::dashboard::ui::style::{BADGE, LEADER, Mark, OK, PLAIN, SELECTED, UNKNOWN};
 use crate::dashboard::ui::text::lines::{StyledLine, bold, marked, muted, spans, styled, width};
-use crate::dashboard::ui::text::names::{is_defragmenting, member_style, name, names_width, role_suffix, shown_state};
+use crate::dashboard::ui::text::names::{
+    is_defragmenting, member_style, name, names_width, role_suffix, shown_state,
+};
 use crate::dashboard::ui::text::values::{member_value, value, warn_if};
 use crate::dashboard::ui::widgets::grid::MEDIUM;
 use crate::dashboard::ui::widgets::table::{Column, TablePane};

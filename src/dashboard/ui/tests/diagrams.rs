@@ -41,10 +41,10 @@ fn stock_writes() -> Value {
     let read = json!({"stock": 9, "mod_revision": 4});
     json!({"shops": [read, read], "writes": [
         {"index": 9, "condition": "always", "value": "10", "revision": 2},
-        {"index": 10, "condition": "always", "value": "9", "revision": 3},
-        {"index": 11, "condition": "always", "value": "9", "revision": 4},
-        {"index": 12, "condition": {"mod_revision": 4}, "value": "8", "revision": 5},
-        {"index": 13, "condition": {"mod_revision": 4}, "value": "8"},
+        {"index": 10, "condition": "always", "value": "9", "revision": 3, "shop": "North"},
+        {"index": 11, "condition": "always", "value": "9", "revision": 4, "shop": "South"},
+        {"index": 12, "condition": {"mod_revision": 4}, "value": "8", "revision": 5, "shop": "North"},
+        {"index": 13, "condition": {"mod_revision": 4}, "value": "8", "shop": "South"},
         {"index": 14, "condition": "other", "value": "hi", "revision": 6},
     ]})
 }

@@ -209,8 +209,8 @@ impl JudgedLog<'_> {
             ),
             (Some(RunEnd::Killed), _) if self.is_out_of_memory(last) => {
                 let limit = self.member.and_then(|m| self.input.view.known_host(m)?.memory_limit.ok()?);
-                let limit = limit.map(|limit| format!(" at its memory limit of {limit}")).unwrap_or_default();
-                (format!("is OOM-killed{limit}"), self.advise(Cause::OutOfMemory))
+                let limit = limit.map(|limit| format!(" (memory limit {limit})")).unwrap_or_default();
+                (format!("is OOM-killed repeatedly{limit}"), self.advise(Cause::OutOfMemory))
             }
             _ if !last.is_ready => ("is stopped repeatedly before it is ready".into(), find_stopper),
             (Some(RunEnd::Killed), _) => (

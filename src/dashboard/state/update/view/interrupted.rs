@@ -43,6 +43,9 @@ fn finding(state: &State) -> Option<Finding> {
             NextStep::with_action("resume it, if it was this cluster", Action::Resume),
         ),
         Ok(_) => (Severity::Warning, String::new(), NextStep::with_action("resume it", Action::Resume)),
+        Err(reason) if open.request.is_none() => {
+            (Severity::Warning, format!("; {reason}"), "check the cluster, and plan it again".into())
+        }
         Err(reason) => (Severity::Note, format!("; nothing left to resume: {reason}"), NextStep::default()),
     };
     if obstacle.is_some() {
