@@ -36,7 +36,7 @@ fn refuse_db(error: &SnapshotError) -> Refusal {
 
 fn refuse_removed_member(others: &str) -> Refusal {
     let next = NextStep::from("stop etcd")
-        .then("disable it")
+        .then("disable the etcd service")
         .then(NextStep::shell("check the cluster", "etcdtop diagnose").on("those hosts"));
     Refusal::new(format!("this member was removed from its cluster, which has {others}"), next)
 }
