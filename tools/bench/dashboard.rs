@@ -151,12 +151,12 @@ pub fn main() -> Result<()> {
         monitor_values(&|t| format!("{:.0} ms", t.0))
     );
     println!(
-        "| bytes to the terminal a second, {COLUMNS}x{ROWS}, 3 idle members, 1 Hz | {} | {:.0} | 0.25 times htop |",
+        "| bytes to the terminal a second, {COLUMNS}x{ROWS}, 3 idle members, 1 Hz | {} | {:.0} | htop |",
         monitor_values(&|t| format!("{:.0}", t.1.bytes_per_second)),
         etcdtop_idle.bytes_per_second
     );
     println!(
-        "| CPU, same, /metrics scraped | {} | {:.2}% | 0.5 times htop |",
+        "| CPU, same, /metrics scraped | {} | {:.2}% | htop |",
         monitor_values(&|t| format!("{:.2}%", t.1.cpu_percent)),
         etcdtop_idle.cpu_percent
     );
