@@ -1,5 +1,6 @@
 //! The recording that is included in the program.
 
+use etcdtop::lab::view::ScenarioState;
 use etcdtop::recording::{Cursor, Recording, RecordingEntry};
 use serde_json::Value;
 
@@ -33,10 +34,12 @@ fn assert_neutral(field: &str, value: &Value) {
 }
 
 #[test]
-fn included_recording_has_no_coach_and_no_names_of_a_real_host() {
+fn included_recording_has_no_lesson_and_no_names_of_a_real_host() {
     let (recording, mut cursor) = (recording(), Cursor::default());
     while let Some((_, entry)) = cursor.next(&recording) {
-        assert!(!matches!(entry, RecordingEntry::Coach(_)));
+        if let RecordingEntry::Coach(coach) = &entry {
+            assert_eq!(coach.state, ScenarioState::Sandbox);
+        }
         assert_neutral("", &entry.to_json().unwrap().1);
     }
 }
