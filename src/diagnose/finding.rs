@@ -20,7 +20,7 @@ use crate::model::host::clients::ClientOrder;
 use crate::model::log::Cause;
 use crate::model::units::{age, time_between};
 use crate::model::{
-    AlarmKind, ClusterView, Conflict, MemberGroup, MemberId, MemberView, Sentence, Severity, sentence,
+    AlarmKind, ClusterView, Conflict, MemberGroup, MemberId, MemberView, Part, Sentence, Severity, sentence,
 };
 
 /// Names the rule of a finding.
@@ -422,5 +422,9 @@ pub(crate) fn worst_problem_of<'a>(findings: &'a [Finding], m: &MemberView) -> O
     let current =
         findings.iter().filter(|f| matches!(f.life.stage, LifeStage::Lasting | LifeStage::Recurring));
     let own = current.filter(|f| f.is_problem() && f.statement.members().any(|named| named.key == key));
-    own.filter(|f| f.members.is_empty() || f.members.contains(&key)).min_by_key(|f| Reverse(f.severity))
+    // A finding that compares members, such as different quotas, is the problem of none of them.
+    let is_comparison =
+        |f: &Finding| f.statement.parts().iter().filter(|part| matches!(part, Part::Member(_))).count() > 1;
+    let own = own.filter(|f| f.members.contains(&key) || f.members.is_empty() && !is_comparison(f));
+    own.min_by_key(|f| Reverse(f.severity))
 }

@@ -386,6 +386,7 @@ fn member_states_are_readable_at_80x24() {
             let word = match worst_problem_of(&s.shown.findings, m).map(|finding| finding.kind) {
                 Some(FindingKind::Fragmentation) if m.state.is_healthy() => "fragmented",
                 Some(FindingKind::Alarm(alarm)) if m.state.is_healthy() => alarm.as_str(),
+                None if *name == "no_space" => "near quota",
                 _ => m.state.label(),
             };
             let is_row = |line: &str| line.contains(&start) && line.contains(&format!(" {word}"));

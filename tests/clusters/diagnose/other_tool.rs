@@ -40,7 +40,7 @@ async fn watch_another_tool(version: &str) {
     p.wait_until("the result", |s| s.contains("1 of 3 done in") && s.contains("1 ✓ "));
     p.keys("\x1b");
     let shown = p.wait_until("the event", |s| pane_text(s, "Events").contains("m2 defragmented in"));
-    assert!(shown.contains('▓'), "{shown}");
+    assert!(shown.contains('▓') && !shown.contains("planned"), "{shown}");
     p.open_plan("D", "can make Kubernetes controllers restart");
 
     let job = JobHost::new(cluster.endpoints_text());

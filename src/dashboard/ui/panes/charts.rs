@@ -110,8 +110,11 @@ pub fn draw_signal(state: &State, area: Rect, surface: &mut Surface, signal: &Si
     let step = if signal.name == names::ROUND_TRIP { ROUND_TRIP_MAX_AGE } else { SCRAPE_INTERVAL };
     // A scrape that comes one poll later than usual leaves no gap.
     let max_age = |id| step.max(axis.history.scrape_interval(id)) + state.shown.interval * 2;
-    let chart = of_members(state, axis, signal.unit, |id| axis.values(id, signal.name, max_age(id)));
+    let mut chart = of_members(state, axis, signal.unit, |id| axis.values(id, signal.name, max_age(id)));
     let readings = state.shown.readings.iter().filter(|r| r.signal.name == signal.name);
+    if chart.series.is_empty() && readings.clone().any(|r| r.value(Aggregate::Now).is_some()) {
+        chart.captions.insert(0, "no values yet".into());
+    }
     let title = chart_title(&axis, area, &name, highest(readings, Aggregate::Now));
     TimeChart { title, limit: limit_of(signal), ..chart }.draw(state, area, surface);
 }

@@ -192,6 +192,15 @@ fn slow_disk_is_in_the_state_and_the_strip_of_its_member_and_in_the_frame_of_its
 }
 
 #[test]
+fn finding_that_compares_members_changes_no_state() {
+    let mut view = sized(&[(45, 45); 3]);
+    view.members[2].status.as_mut().unwrap().db_quota = Some(Bytes(1 << 30));
+    let shown = text(&mut state(&[view]), 80, 24);
+    assert!(pane_words(&shown, "Findings").contains("quotas differ"), "{shown}");
+    assert_eq!(pane_words(&shown, "Members").matches("● ok").count(), 3, "{shown}");
+}
+
+#[test]
 fn selected_row_of_a_mono_screen_is_bold_and_no_bar_is_reversed() {
     let mut s = state(&[healthy(5)]);
     s.display.style.theme = ThemeName::Mono;

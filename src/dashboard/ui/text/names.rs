@@ -3,7 +3,7 @@
 use ratatui::style::Style;
 
 use super::lines::{StyledLine, bold, fit, fit_middle, join, muted, spans, styled, to_u16, width};
-use super::values::find_signal;
+use super::values::{find_signal, quota_mark};
 use crate::dashboard::state::State;
 use crate::dashboard::ui::style::{KEY, LEADER, MEMBERS, Mark, PLAIN};
 use crate::diagnose::signals::Signal;
@@ -94,8 +94,16 @@ pub fn shown_state(state: &State, m: &MemberView) -> (Mark, &'static str) {
     if is_defragmenting(state, m) {
         return (Mark::Running, MemberState::Defragmenting.label());
     }
+    let is_full = m
+        .db_size()
+        .zip(m.quota().bytes())
+        .is_some_and(|(size, quota)| quota_mark(size.share_of(quota)) == Mark::Critical);
     match worst_problem_of(&state.shown.findings, m) {
         Some(finding) if m.state.is_healthy() => (finding.severity.into(), problem_label(finding)),
+        // The alarm of one member replaces the findings about the quota of all.
+        None if m.state.is_healthy() && is_full && state.shown.view.has_no_space() => {
+            (Mark::Critical, "near quota")
+        }
         _ => (m.state.into(), state.shown.state_label(m)),
     }
 }

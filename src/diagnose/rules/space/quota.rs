@@ -380,11 +380,11 @@ fn is_quota_reached_by_free_pages(input: &Evidence<'_>) -> bool {
 fn describe_reclaimable(m: &MemberView, peak: Bytes, member_count: usize, place: Part) -> Sentence {
     let now = m.db_size().zip(m.in_use()).map_or(peak, |(size, in_use)| size.saturating_sub(in_use));
     // Writes have used some of the free pages since, and the panes show only the rest.
-    if now.share_of(peak) < 0.98 {
+    if now.share_of(peak) < 0.9 {
         return sentence!("up to {} of the db size was reclaimable in the last 15 min{}", Part::VALUE, place)
             .with_detail(" ", sentence!("({peak}, now {now})"));
     }
-    let start = if member_count > 1 { "up to " } else { "" };
+    let start = if member_count > 1 || now.share_of(peak) < 0.98 { "up to " } else { "" };
     sentence!("{}{} of the db size is reclaimable{}", start, Part::VALUE, place)
         .with_detail(" ", sentence!("({now})"))
 }

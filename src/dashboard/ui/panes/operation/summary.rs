@@ -237,7 +237,7 @@ fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<S
             stats.file.as_deref().and_then(|file| file.file_name().zip(file.parent()))
     {
         let texts = [
-            format!("saved and verified: {}", name.display()),
+            format!("snapshot saved and verified: {}", name.display()),
             format!("in {}", directory.join("").display()),
         ];
         parts.extend(texts.map(|text| Sentence::from(&*printable(&text))));
