@@ -14,9 +14,9 @@ use crate::dashboard::ui::text::lines::{
 use crate::dashboard::ui::text::names::{name_of, render, shown_state};
 use crate::dashboard::ui::text::values::{count, value};
 use crate::diagnose::FindingKind;
-use crate::model::AlarmKind;
 use crate::model::keys::revisions::format_revision;
 use crate::model::units::age;
+use crate::model::{AlarmKind, MemberState};
 
 pub const RAFT_ROWS: u16 = 4;
 
@@ -33,6 +33,7 @@ pub fn draw_raft(state: &State, area: Rect, surface: &mut Surface) {
     let voters = view.voters().map(|m| match shown_state(state, m).0 {
         // A member with a finding still votes.
         _ if m.state.is_healthy() => styled(Mark::Ok.symbol(), Mark::Ok.color()),
+        _ if m.state == MemberState::NoLeader => styled(Mark::Ok.symbol(), Mark::Warning.color()),
         mark => styled(mark.symbol(), mark.color()),
     });
     let voters = join(voters, if view.voter_count() > 5 { "" } else { " " });

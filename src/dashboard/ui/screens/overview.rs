@@ -141,6 +141,9 @@ fn draw_tables(state: &State, grid: &Grid, surface: &mut Surface) {
     let mut table = members::table(state, bold("Members"), members::columns(state, columns));
     table.note = join_fitting(notes, ", ", room(&table.title));
     table.draw(state, grid.members, surface);
+    if !is_compact(state) {
+        surface.caption(grid.members, "• above etcd's recommendation".into());
+    }
 
     let columns = vec![
         members::name_column(state, ""),

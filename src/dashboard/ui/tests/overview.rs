@@ -195,8 +195,9 @@ fn slow_disk_is_in_the_state_and_the_strip_of_its_member_and_in_the_frame_of_its
 fn finding_that_compares_members_changes_no_state() {
     let mut view = sized(&[(45, 45); 3]);
     view.members[2].status.as_mut().unwrap().db_quota = Some(Bytes(1 << 30));
-    let shown = text(&mut state(&[view]), 80, 24);
-    assert!(pane_words(&shown, "Findings").contains("quotas differ"), "{shown}");
+    let mut s = state(&[view]);
+    let shown = text(&mut s, 80, 24);
+    assert_eq!(s.shown.findings[0].key.rule, crate::diagnose::RuleId::QuotaSetting);
     assert_eq!(pane_words(&shown, "Members").matches("● ok").count(), 3, "{shown}");
 }
 
