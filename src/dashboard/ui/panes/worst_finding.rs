@@ -76,7 +76,12 @@ pub fn lines(state: &State, finding: &Finding, columns: u16) -> Vec<StyledLine> 
     let step = spans![muted(NEXT), step];
     match &mut rows[..] {
         [_, end] if width(end) + width(&step) <= columns => end.spans.extend(step.spans),
-        _ => rows = vec![marked(mark, fit_sentence(state, &line, columns.saturating_sub(2))), step],
+        _ => {
+            let short = fit_sentence(state, &line, columns.saturating_sub(2));
+            // The start of a long reason says more than an almost empty row.
+            let text = if width(&short) < columns / 3 { render(state, &line) } else { short };
+            rows = vec![marked(mark, text), step];
+        }
     }
     rows
 }
@@ -120,6 +125,10 @@ pub fn first_step(state: &State, finding: &Finding, columns: u16) -> Option<Styl
         return Some(fitting);
     }
     let text = if first.action().is_some() { whole } else { first.sentence() };
+    let sentence = render(state, &text);
+    if width(&sentence) <= columns {
+        return Some(first_fitting([spans![sentence.clone(), more], sentence], columns));
+    }
     Some(spans![fit_sentence(state, &text, columns.saturating_sub(width(&more))), more])
 }
 
