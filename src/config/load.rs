@@ -375,17 +375,7 @@ impl SettingsReader<'_> {
     }
 
     fn read_all(mut self) -> Result<Settings, ConfigError> {
-        if let Some(ConfigFile { is_unread: true, path, .. }) = self.layers.file {
-            self.warnings
-                .push(format!("{} cannot be read, so it counts as read_only = true", path.display()));
-        }
-        if let (None, Some(path)) = (self.layers.file, default_path(self.layers.inputs.env))
-            && mounts::is_responding(&path)
-            && path.try_exists().unwrap_or_else(|e| e.kind() == ErrorKind::PermissionDenied)
-        {
-            self.warnings
-                .push(format!("{} is ignored, because its path belongs to another user", path.display()));
-        }
+        self.warn_about_unread_file();
         let discovery_srv = self.optional("discovery_srv", parse_text)?;
         let endpoints = self.endpoints(discovery_srv.as_ref().map(|d| &d.origin))?;
         let cacert = self.existing_file("cacert")?;
@@ -478,6 +468,20 @@ impl SettingsReader<'_> {
         self.hide_password(&settings);
         settings.rows = self.rows;
         Ok(settings)
+    }
+
+    fn warn_about_unread_file(&mut self) {
+        if let Some(ConfigFile { is_unread: true, path, .. }) = self.layers.file {
+            self.warnings
+                .push(format!("{} cannot be read, so it counts as read_only = true", path.display()));
+        }
+        if let (None, Some(path)) = (self.layers.file, default_path(self.layers.inputs.env))
+            && mounts::is_responding(&path)
+            && path.try_exists().unwrap_or_else(|e| e.kind() == ErrorKind::PermissionDenied)
+        {
+            self.warnings
+                .push(format!("{} is ignored, because its path belongs to another user", path.display()));
+        }
     }
 
     fn hide_password(&mut self, settings: &Settings) {
