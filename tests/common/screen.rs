@@ -31,7 +31,7 @@ fn panes(screen: &str) -> Vec<Pane> {
 }
 
 /// Returns the rows of the first pane or window whose title starts with `title`, or nothing if there is none.
-/// They have no frame, and not the column of the cursor.
+/// The rows contain neither the frame nor the column of the cursor.
 pub fn pane(screen: &str, title: &str) -> Vec<String> {
     panes(screen).into_iter().find(|pane| pane.top.starts_with(title)).map_or_else(Vec::new, |pane| pane.rows)
 }

@@ -16,7 +16,7 @@ pub const COARSE_SPAN: Duration = Duration::from_secs(24 * 3_600);
 pub enum MemberPhase {
     Healthy,
     Leader,
-    /// It is healthy, and has a finding of this severity.
+    /// The member is healthy, and has a finding of this severity.
     Warning,
     Critical,
     Defragmenting,

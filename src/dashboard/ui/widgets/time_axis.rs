@@ -55,7 +55,7 @@ pub fn span_title(state: &State) -> String {
 }
 
 /// Returns whether the charts of `live` can show an earlier observation.
-/// They have no removed members, and their times move when the clock is set.
+/// The live history has no removed members. Its times also move when the clock is set.
 fn can_show(live: &Observation, earlier: &Observation) -> bool {
     let mut ids = earlier.view.members.iter().filter_map(|m| m.id);
     live.clock_ahead == earlier.clock_ahead && ids.all(|id| live.view.member(id).is_some())
