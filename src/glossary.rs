@@ -57,6 +57,7 @@ pub enum Topic {
     Snapshots,
     Keys,
     Internals,
+    Host,
     Fleet,
 }
 

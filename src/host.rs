@@ -54,6 +54,7 @@ pub(crate) use process::resources::ValueReader;
 pub(crate) use process::search::{SoughtMember, find_processes};
 pub use process::trust::UntrustedServer;
 pub(crate) use process::trust::{check_server_user, etcd_devices, has_etcd};
+pub(crate) use process::usage::UsageReader;
 pub use programs::binaries;
 pub(crate) use programs::child;
 pub(crate) use programs::etcdutl::{Etcdutl, ProgramCopy, ProgramError, static_pod_programs};

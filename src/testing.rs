@@ -12,7 +12,8 @@ pub use crate::host::log::messages::{classify, classify_exit};
 use crate::lab::view::{ActionChoice, CoachEvent, CoachView, ScenarioState, WatcherView};
 use crate::model::cluster::fleet::{ClusterSummary, ContextRow};
 use crate::model::cluster::hashes::{HashCheck, MemberHash};
-use crate::model::host::{CpuWait, DataDisk, HostMemory, MemberHost, StorageFlags};
+use crate::model::host::usage::{Consumer, ConsumerName, DiskRates, HostUsage, Pressure};
+use crate::model::host::{CpuWait, DataDisk, Disk, HostMemory, MemberHost, StorageFlags};
 use crate::model::metrics::Histogram;
 use crate::model::{
     Alarm, AlarmKind, Bytes, ClusterEvidence, ClusterId, ClusterView, Endpoint, MemberId, MemberState,
@@ -562,6 +563,10 @@ pub(crate) fn with_host(
             directory: "/var/lib/etcd".into(),
             free: Bytes(20 << 30),
             size: Bytes(50 << 30),
+            used: Bytes(30 << 30),
+            db_bytes: Some(Bytes(900 << 20)),
+            wal_bytes: Some(Bytes(384 << 20)),
+            disks: vec![Disk { name: "nvme0n1".into(), number: "259:0".into(), is_rotational: false }],
             inode_use: None,
             wal_free: None,
             file_system: Some("ext4".into()),
@@ -576,7 +581,12 @@ pub(crate) fn with_host(
         }),
         memory_limit: Ok(None),
         settings: None,
-        cpu_wait: Ok(CpuWait { waiting: Some(0.01), steal: Some(0.0), ..CpuWait::default() }),
+        cpu_wait: Ok(CpuWait {
+            host_busy: Some(0.31),
+            waiting: Some(0.01),
+            steal: Some(0.0),
+            ..CpuWait::default()
+        }),
         cpu_limit: Ok(None),
         flags: Ok(StorageFlags::default()),
         api_server_interval: Ok("5m".into()),
@@ -584,6 +594,37 @@ pub(crate) fn with_host(
     change(&mut host);
     evidence.of_mut(index).host = Some(Arc::new(Ok(host)));
     evidence
+}
+
+/// Returns the usage of the host in [`with_host`]: etcd, a pod, the API server and a service. None stands out.
+pub(crate) fn host_usage() -> HostUsage {
+    let consumers = [
+        (ConsumerName::Etcd(812), 410, 0.18, 100),
+        (ConsumerName::Pod("logging/loki-0".into()), 96, 0.38, 1_500),
+        (ConsumerName::Pod("kube-system/kube-apiserver".into()), 0, 0.61, 1_200),
+        (ConsumerName::Service("containerd.service".into()), 31, 0.06, 140),
+    ];
+    let consumers = (0..).zip(consumers).map(|(index, (name, kib_written, cores, mib))| Consumer {
+        name,
+        pid: None,
+        is_essential: index != 1,
+        disk: Some(DiskRates { reads: Bytes(0), writes: Bytes(kib_written << 10) }),
+        is_per_disk: true,
+        cores: Some(cores),
+        cpu_limit: (index == 1).then_some(1.0),
+        memory: Bytes(mib << 20),
+        memory_limit: (index == 1).then_some(Bytes(2 << 30)),
+    });
+    HostUsage {
+        consumers: consumers.collect(),
+        core_count: 4,
+        cpu_busy: Some(0.31),
+        memory_total: Bytes(8 << 30),
+        memory_available: Bytes(5 << 30),
+        pressure: Pressure { io: Some(0.02), cpu: Some(0.01), memory: Some(0.0) },
+        kernel_messages: Some(Vec::new()),
+        ..HostUsage::default()
+    }
 }
 
 pub(crate) fn free_disk(mib: u64) -> impl Fn(&mut MemberHost) {

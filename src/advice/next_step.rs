@@ -25,6 +25,7 @@ pub enum Action {
     /// Only the dashboard resumes an operation.
     Resume,
     SaveSnapshot,
+    ShowHost,
     /// Only the dashboard shows the log.
     ShowLog,
     ShowSignals,
@@ -46,6 +47,7 @@ impl Action {
             Self::MoveLeader(to) => flags.etcdtop(&format!("move-leader {to}")),
             Self::Recover => flags.etcdtop("recover nospace"),
             Self::Resume | Self::ShowLog | Self::StartInLab => return None,
+            Self::ShowHost => flags.etcdtop("diagnose"),
             Self::ShowSignals => flags.etcdtop("diagnose --explain"),
             Self::SaveSnapshot => flags.etcdtop("snapshot save"),
             Self::ShowSizes => flags.etcdtop("keys --sizes"),
@@ -336,6 +338,12 @@ impl NextStep {
     #[must_use]
     pub fn after(self, first: impl Into<Self>) -> Self {
         first.into().then(self)
+    }
+
+    /// Adds steps at the start, but after an action that helps at once, such as a move of the leader.
+    pub(crate) fn insert_after_actions(&mut self, more: Self) {
+        let index = self.steps.iter().take_while(|step| step.action().is_some()).count();
+        self.steps.splice(index..index, more.steps);
     }
 
     /// Sets the host of the steps that have none.

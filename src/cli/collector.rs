@@ -37,6 +37,7 @@ pub struct Collector {
     /// Why the files of this host were not read.
     host_failure: Option<&'static str>,
     client_task: Option<JoinSet<()>>,
+    usage_task: Option<JoinSet<()>>,
 }
 
 impl Collector {
@@ -53,6 +54,7 @@ impl Collector {
             running: None,
             host_failure: None,
             client_task: None,
+            usage_task: None,
         })
     }
 
@@ -83,6 +85,24 @@ impl Collector {
             self.client_task = None;
         } else if self.client_task.is_none() {
             self.client_task = Some(self.poll.handle().follow_clients(Duration::from_secs(1)));
+        }
+    }
+
+    /// Reads all processes of this host from now on, if it has a member. Waits at most `limit` for the first reading.
+    pub async fn read_usage(&mut self, limit: Duration) {
+        if self.view.members.iter().any(|m| self.view.is_local(m)) {
+            let poll = self.poll.handle();
+            self.usage_task.get_or_insert_with(|| poll.follow_usage());
+            self.view = poll.wait_for_usage(Arc::clone(&self.view), limit).await;
+        }
+    }
+
+    /// Reads all processes of this host only while a finding needs them.
+    pub async fn follow_usage(&mut self) {
+        if self.diagnose(Sources::default()).findings.iter().any(Finding::needs_usage) {
+            self.read_usage(HOST_TIMEOUT).await;
+        } else {
+            self.usage_task = None;
         }
     }
 

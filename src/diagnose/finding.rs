@@ -17,6 +17,7 @@ use self::measurement::Measurement;
 use crate::advice::next_step::NextStep;
 pub use crate::model::MemberKey;
 use crate::model::host::clients::ClientOrder;
+use crate::model::host::usage::Resource;
 use crate::model::log::Cause;
 use crate::model::units::{age, time_between};
 use crate::model::{
@@ -139,6 +140,8 @@ pub enum Pane {
     Signals,
     /// The clients, in the order that puts the cause on top.
     Clients(ClientOrder),
+    /// The consumers of a resource of this host.
+    Host(Resource),
     Log,
     Keys,
     Snapshots,
@@ -151,6 +154,14 @@ pub enum SizeThreshold {
     None,
     PercentOfQuota(u8),
     PercentOfDbSize(u8),
+}
+
+/// The service, pod, container or program that takes a resource from etcd.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Culprit {
+    pub name: String,
+    /// What it does. The timeline and recordings have this sentence, and no other consumer.
+    pub line: Sentence,
 }
 
 /// A problem that a rule found. All texts are safe to print.
@@ -189,9 +200,10 @@ pub struct Finding {
     /// The evidence that is always printed: what the host has, or that the cause is unknown and what is
     /// unusual.
     pub observations: Vec<Sentence>,
-    /// The top client and key range of a load. They are not in `statement`, because plans and recordings can
+    /// The top client, key range or consumer. They are not in `statement`, because plans and recordings can
     /// quote that.
     pub top_load: Vec<String>,
+    pub culprit: Option<Culprit>,
     /// All members that it is about. `key.member` has at most one.
     pub members: Vec<MemberKey>,
     /// The other members that it complains about.
@@ -235,6 +247,7 @@ impl Finding {
             members: member.map(MemberKey::Id).into_iter().collect(),
             observations: Vec::new(),
             top_load: Vec::new(),
+            culprit: None,
             peers: Vec::new(),
             merged: Vec::new(),
             meaning,
@@ -401,6 +414,11 @@ impl Finding {
     /// Returns whether it is about a load that goes on.
     pub fn needs_clients(&self) -> bool {
         matches!(self.pane, Pane::Clients(_)) && self.life.is_lasting()
+    }
+
+    /// Returns whether the other programs of this host can be its cause.
+    pub const fn needs_usage(&self) -> bool {
+        matches!(self.pane, Pane::Host(_))
     }
 
     /// Returns whether it belongs to the Keys screen.

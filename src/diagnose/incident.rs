@@ -1,5 +1,6 @@
 //! Makes one finding of each incident. Rules do not read each other, so only this module sees all findings.
 
+mod culprit;
 mod merge;
 mod observations;
 mod outage;
@@ -14,6 +15,9 @@ pub(super) use self::outage::fold_ended_outages;
 /// Returns the findings to show. The worst is first, and no later step works against its steps.
 pub(super) fn combine(input: &Evidence<'_>, found: Vec<Finding>) -> Vec<Finding> {
     let mut findings = merge(input.view, found);
+    for finding in &mut findings {
+        culprit::add_culprit(input.view, finding);
+    }
     observations::add_observations(input, &mut findings);
     for finding in &mut findings {
         postpone::postpone_steps(input, finding);

@@ -2,6 +2,7 @@
 
 mod advice;
 mod causes;
+mod culprits;
 mod defragmentations;
 mod history;
 mod incidents;

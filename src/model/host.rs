@@ -9,6 +9,7 @@ pub mod peer_probe;
 pub mod pods;
 pub mod repair;
 pub mod settings;
+pub mod usage;
 
 use std::sync::Arc;
 
@@ -71,14 +72,46 @@ pub struct DataDisk {
     pub directory: UntrustedText,
     pub free: Bytes,
     pub size: Bytes,
+    /// The space of all files. The rest of `size` is free, or reserved for root.
+    pub used: Bytes,
     /// Share of the inodes that are in use. `None` if the file system has no fixed number.
     pub inode_use: Option<f64>,
     /// `None` if the WAL is on the same file system.
     pub wal_free: Option<Bytes>,
+    /// The space that the db takes. `None` without permission.
+    pub db_bytes: Option<Bytes>,
+    /// The space that the WAL takes on this file system. `None` without permission.
+    pub wal_bytes: Option<Bytes>,
     pub file_system: Option<UntrustedText>,
+    /// The whole disks below the db and the WAL. Empty if their file systems have no block device.
+    pub disks: Vec<Disk>,
     pub kind: HostValue<&'static str>,
-    /// Share of the time since the last reading in which the device had a request of any program.
+    /// Share of the time since the last reading in which one of `disks` had a request of any program.
     pub busy: HostValue<f64>,
+}
+
+impl DataDisk {
+    /// Returns a text such as `nvme0n1` or `sda+sdb`. It is empty without a block device.
+    pub fn name(&self) -> String {
+        self.disks.iter().map(|disk| &disk.name).join("+")
+    }
+
+    /// Returns a text such as `db 1.20 GiB, WAL 384 MiB, other files 47.0 GiB`.
+    pub fn describe_contents(&self) -> Option<String> {
+        let (db, wal) = (self.db_bytes?, self.wal_bytes?);
+        let rest = self.used.saturating_sub(db).saturating_sub(wal);
+        Some(format!("db {db}, WAL {wal}, other files {rest}"))
+    }
+}
+
+/// A block device that is no partition, logical volume or RAID.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Disk {
+    /// Its name in `/dev`.
+    pub name: UntrustedText,
+    /// `MAJOR:MINOR`.
+    pub number: String,
+    pub is_rotational: bool,
 }
 
 /// Memory of the host, and etcd's part of it.
@@ -209,6 +242,8 @@ pub enum ProcessState {
 /// Shares from 0 to 1, between the last two readings. A value is `None` if the kernel does not show it.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct CpuWait {
+    /// Time in which the CPUs of the host were not idle.
+    pub host_busy: Option<f64>,
     /// Time that the threads of etcd have spent in the run queue, added up.
     pub waiting: Option<f64>,
     /// Periods in which a cgroup of etcd has reached its limit.

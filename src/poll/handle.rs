@@ -8,21 +8,23 @@ use futures_util::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::endpoint::task::OpenConnections;
-use super::host::reading::HostDemand;
+use super::host::reading::{BlockingState, HostDemand};
 use super::host::{ClientReaders, HostPoller};
 use super::kubernetes::KubernetesProbe;
 use super::local::LocalPoller;
 use super::options::HUNG_TIMEOUT;
 use crate::etcd::Connection;
+use crate::host::{HostFiles, UsageReader};
 use crate::model::{ClusterEvidence, ClusterView, Endpoint, MemberId, MemberState};
 
 /// Some heartbeats of a cluster with a long election timeout.
 const MAX_MESSAGE_AGE: SignedDuration = SignedDuration::from_secs(2);
 
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
+const USAGE_INTERVAL: Duration = Duration::from_secs(2);
 const HOST_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What the members are asked for.
@@ -87,7 +89,7 @@ impl PollHandle {
     ) -> Option<Arc<ClusterEvidence>> {
         // Without a poller nothing new arrives.
         let _ = self.commands.send(PollCommand::Poll(scope));
-        let seen = tokio::time::timeout(limit, self.views.wait_for(fresh)).await;
+        let seen = timeout(limit, self.views.wait_for(fresh)).await;
         seen.ok()?.ok().map(|view| Arc::clone(&view))
     }
 
@@ -241,6 +243,38 @@ impl PollHandle {
                 pause = interval.max(started_at.elapsed() * 4);
             }
         }])
+    }
+
+    /// Adds the usage of all processes of this host to each view, until the returned task is dropped.
+    ///
+    /// [`Self::read_host`] or [`Self::follow_host`] must find the processes and disks of the members.
+    pub fn follow_usage(&self) -> JoinSet<()> {
+        let poll = self.clone();
+        JoinSet::from_iter([async move {
+            let reader = BlockingState::new(UsageReader::new(HostFiles::this()));
+            // The second reading gives the first rates.
+            let mut pause = Duration::from_secs(1);
+            let mut _attached;
+            loop {
+                let started_at = Instant::now();
+                _attached = poll.host.read_usage(&reader, &poll.view()).await;
+                // A host with very many processes must not lose more than a tenth of a core to this.
+                sleep(pause.max(started_at.elapsed() * 10).min(HOST_INTERVAL)).await;
+                pause = USAGE_INTERVAL;
+            }
+        }])
+    }
+
+    /// Waits at most `limit` for the first reading of [`Self::follow_usage`], and adds it to `evidence`.
+    pub async fn wait_for_usage(
+        &self,
+        mut evidence: Arc<ClusterEvidence>,
+        limit: Duration,
+    ) -> Arc<ClusterEvidence> {
+        let mut usage = self.host.usage.subscribe();
+        drop(timeout(limit, usage.wait_for(|usage| usage.strong_count() > 0)).await);
+        Arc::make_mut(&mut evidence).host_usage = usage.borrow().upgrade();
+        evidence
     }
 
     /// Reads the log of each member from `NAME.log` in the directory of a lab, also while the member is down.

@@ -8,10 +8,13 @@ pub(super) mod reading;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
+use itertools::Itertools;
 use jiff::Timestamp;
+use tokio::sync::watch;
 
-use crate::host::{ConnectionReader, HostProcess, SoughtMember, ValueReader, find_processes};
+use crate::host::{ConnectionReader, HostProcess, SoughtMember, UsageReader, ValueReader, find_processes};
 use crate::model::host::clients::ClientLoad;
+use crate::model::host::usage::HostUsage;
 use crate::model::host::{HostValue, MemberHost, TIMED_OUT};
 use crate::model::{ClusterEvidence, ClusterView};
 use clients::ClientMeter;
@@ -31,6 +34,8 @@ pub(super) struct HostPoller {
     readings: Arc<Mutex<Readings>>,
     /// The task that reads the clients owns them, so they disappear with it.
     clients: Arc<Mutex<Weak<ClientReadings>>>,
+    /// The same for the usage of all processes.
+    pub(super) usage: watch::Sender<Weak<HostValue<HostUsage>>>,
 }
 
 impl HostPoller {
@@ -41,6 +46,7 @@ impl HostPoller {
     /// Adds the last readings to a view.
     pub(super) fn attach(&self, evidence: &mut ClusterEvidence) {
         self.logs.attach(evidence);
+        evidence.host_usage = self.usage.borrow().upgrade();
         let readings = self.readings();
         let clients =
             self.clients.lock().unwrap_or_else(PoisonError::into_inner).upgrade().unwrap_or_default();
@@ -78,6 +84,23 @@ impl HostPoller {
         let readings = Arc::new(readings.await.unwrap_or_default());
         *self.clients.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(&readings);
         readings
+    }
+
+    /// Uses the processes and disks that [`Self::read`] has found. Views have the usage until the result is dropped.
+    pub(super) async fn read_usage(
+        &self,
+        reader: &BlockingState<UsageReader>,
+        evidence: &ClusterEvidence,
+    ) -> Arc<HostValue<HostUsage>> {
+        let hosts = self.readings().values().filter_map(|host| host.as_ref().clone().ok()).collect_vec();
+        let inspected = evidence.local_etcd.as_ref().and_then(|etcd| etcd.pid);
+        let members = hosts.iter().map(|host| host.pid).chain(inspected).collect_vec();
+        let disks = hosts.into_iter().flat_map(|host| host.disk).flat_map(|disk| disk.disks);
+        let disks = disks.sorted_by(|a, b| a.number.cmp(&b.number)).dedup().collect_vec();
+        let usage = reader.run(READ_TIMEOUT, move |reader| reader.read(&members, &disks)).await;
+        let usage = Arc::new(usage.ok_or(TIMED_OUT));
+        self.usage.send_replace(Arc::downgrade(&usage));
+        usage
     }
 
     pub(super) async fn read(&self, view: &ClusterView) {

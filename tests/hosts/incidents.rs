@@ -4,6 +4,7 @@ mod by_hand;
 mod copies;
 mod lost_data;
 mod member_down;
+mod neighbours;
 mod one_cause;
 mod random_recoveries;
 mod recovery;

@@ -106,6 +106,24 @@ fn mean_cpu_seconds(cluster: &Sandbox) -> Result<f64> {
     Ok(sum / count)
 }
 
+/// Returns the CPU use of htop and of the Host screen beside 1,000 more processes, in percent of a core.
+fn host_screen_cpu(etcdtop: &str, endpoints: &str, seconds: u32) -> Result<(Option<f64>, f64)> {
+    // They exit when the pipe closes.
+    let (reader, _writer) = std::io::pipe()?;
+    for _ in 0..1_000 {
+        std::process::Command::new("cat").stdin(reader.try_clone()?).spawn()?;
+    }
+    let htop = match Run::start("htop", &["-d", "10"]) {
+        Ok(htop) => Some(idle(&htop, seconds)?.cpu_percent),
+        Err(_) => None,
+    };
+    let mut run = Run::start(etcdtop, &["--endpoints", endpoints])?;
+    run.wait("HEALTHY", Duration::from_secs(10))?;
+    run.write("8")?;
+    run.wait("WRITES", Duration::from_secs(10))?;
+    Ok((htop, idle(&run, seconds)?.cpu_percent))
+}
+
 pub fn main() -> Result<()> {
     let etcdtop = program()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
@@ -177,5 +195,8 @@ pub fn main() -> Result<()> {
         "| write(2) calls a frame | - | - | {} | 1 |",
         writes.map_or_else(|| "strace is not installed".into(), |w| format!("{w:.1}"))
     );
+    let (htop, own) = host_screen_cpu(&etcdtop, &endpoints, seconds)?;
+    let htop = htop.map_or("-".into(), |percent| format!("{percent:.2}%"));
+    println!("| CPU, the Host screen with 1,000 processes | {htop} | - | {own:.2}% | htop |");
     Ok(())
 }

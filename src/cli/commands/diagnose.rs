@@ -9,6 +9,7 @@ mod json;
 mod known_snapshot;
 mod layout;
 mod report;
+mod resources;
 mod text;
 mod this_host;
 mod watch;
@@ -21,7 +22,7 @@ use color_eyre::eyre::WrapErr;
 use color_eyre::{Report, Result};
 use tokio::time::Instant;
 
-use crate::cli::collector::{Collector, Reach};
+use crate::cli::collector::{Collector, HOST_TIMEOUT, Reach};
 use crate::cli::connect::{
     access, first_poll_timeout, output_format, require_one_cluster, settings, verdict_line, warn,
 };
@@ -48,6 +49,8 @@ pub use report::DiagnosisReport;
 
 /// The first answer waits this long for the files of this host.
 const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_millis(600);
+/// It then waits this long for the processes of this host.
+const FIRST_USAGE_TIMEOUT: Duration = Duration::from_millis(200);
 
 pub fn run(global: &GlobalArgs, args: &DiagnoseArgs) -> Result<Exit> {
     if args.data_dir.is_some() || !args.log.is_empty() {
@@ -113,6 +116,7 @@ pub async fn observe<'k>(
     let end = Instant::now() + args.duration;
     if reads_host && !args.duration.is_zero() {
         collector.read_sources(reach, FIRST_ANSWER_TIMEOUT).await;
+        collector.read_usage(FIRST_USAGE_TIMEOUT).await;
         // A step that the change makes necessary is wrong if the user accepts that change.
         if !args.accept_change {
             let snapshot = latest_snapshot(settings, &collector.view, &lister).await;
@@ -129,6 +133,7 @@ pub async fn observe<'k>(
             .wrap_err("the change was not accepted")?;
     }
     collector.read_sources(reach, Duration::MAX).await;
+    collector.read_usage(HOST_TIMEOUT).await;
     collector.warn_if_incomplete();
     let view = &collector.view;
     let hashes = if args.hashkv { Some(hash_check::run(settings, view, &poll, &dialer).await) } else { None };

@@ -173,6 +173,7 @@ struct ClusterSource<'a> {
     poller: Option<ClusterPoller>,
     views: Option<watch::Receiver<Arc<ClusterEvidence>>>,
     host_task: Option<(HostDemand, JoinSet<()>)>,
+    usage_task: Option<JoinSet<()>>,
     client_task: Option<(Duration, JoinSet<()>)>,
     lock: Option<watch::Receiver<LockStatus>>,
     lock_task: JoinSet<()>,
@@ -208,6 +209,7 @@ impl<'a> ClusterSource<'a> {
             poller: None,
             views: None,
             host_task: None,
+            usage_task: None,
             client_task: None,
             lock: None,
             lock_task: JoinSet::new(),
@@ -275,13 +277,20 @@ impl<'a> ClusterSource<'a> {
                 HostDemand::MemberPlan
             }
             (_, Screen::Log | Screen::Load) => HostDemand::Log,
-            (_, Screen::Members) => HostDemand::Screen,
+            (_, Screen::Members | Screen::Host) => HostDemand::Screen,
             (Some(Overlay::Plan(_)), _) => HostDemand::Plan,
             _ if self.operations.is_busy() => HostDemand::Plan,
             _ => HostDemand::Findings,
         };
         if self.host_task.as_ref().is_none_or(|(current, _)| *current != demand) {
             self.host_task = self.poller.as_ref().map(|poller| (demand, poller.handle().follow_host(demand)));
+        }
+        let view = &state.newest().view;
+        let is_host_shown = state.screen == Screen::Host && view.members.iter().any(|m| view.is_local(m));
+        if !is_host_shown && !state.newest().findings.iter().any(Finding::needs_usage) {
+            self.usage_task = None;
+        } else if self.usage_task.is_none() {
+            self.usage_task = self.poller.as_ref().map(|poller| poller.handle().follow_usage());
         }
         let interval = Duration::from_secs(if state.screen == Screen::Load { 1 } else { 5 });
         if state.screen != Screen::Load && !state.newest().findings.iter().any(Finding::needs_clients) {

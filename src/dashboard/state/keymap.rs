@@ -140,6 +140,7 @@ fn screen_action(screen: Screen) -> Action {
         Screen::Keys => (&["5"], "what fills etcd"),
         Screen::Snapshots => (&["6"], "the snapshot directory and its contents"),
         Screen::Internals => (&["7"], "growth, revisions, pages, leases"),
+        Screen::Host => (&["8"], "top consumers of disk, CPU and memory"),
     };
     let footer = Some(screen.into());
     Action { id: ActionId::Show(screen), name: screen.into(), keys, help, footer, group: Group::Screens }
@@ -268,6 +269,7 @@ pub fn action_of(next: &NextStep) -> Option<ActionId> {
         next_step::Action::Recover => ActionId::Recover,
         next_step::Action::Resume => ActionId::Resume,
         next_step::Action::SaveSnapshot => ActionId::Snapshot,
+        next_step::Action::ShowHost => ActionId::Show(Screen::Host),
         next_step::Action::ShowLog => ActionId::Show(Screen::Log),
         next_step::Action::ShowSignals => ActionId::Show(Screen::Members),
         next_step::Action::ShowWriters => ActionId::Show(Screen::Load),

@@ -18,6 +18,7 @@ pub enum Screen {
     Keys,
     Snapshots,
     Internals,
+    Host,
 }
 
 /// Screens of one cluster: all but the fleet.
@@ -33,7 +34,7 @@ impl Screen {
             Self::Log => ListId::Log,
             Self::Keys => ListId::Keys,
             Self::Fleet => ListId::Contexts,
-            Self::Overview | Self::Internals => ListId::Members,
+            Self::Overview | Self::Internals | Self::Host => ListId::Members,
         }
     }
 
@@ -56,7 +57,7 @@ impl Screen {
             Self::Snapshots => &[Revision, Size, Name],
             Self::Keys => &[Writes, WrittenBytes, Keys, Live, Size, Name],
             Self::Fleet => &[Name, Quota, Size],
-            Self::Members | Self::Log | Self::Internals => &[],
+            Self::Members | Self::Log | Self::Internals | Self::Host => &[],
         }
     }
 }

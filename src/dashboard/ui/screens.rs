@@ -2,6 +2,7 @@
 //! in `state/keymap.rs`.
 
 pub(crate) mod fleet;
+mod host;
 mod internals;
 mod keys;
 mod load;
@@ -50,6 +51,7 @@ screens! {
     Keys: keys, Keys, [Open, ReadSizes, Sort, Filter, Delete];
     Snapshots: snapshots, Snapshots, [Open, Snapshot, Verify, Prune];
     Internals: internals, Internals, [Compact, RollingDefrag, NextMember];
+    Host: host, Host, [NextMember, MoveLeader, Zoom];
 }
 
 pub fn draw(state: &State, area: Rect, surface: &mut Surface) {

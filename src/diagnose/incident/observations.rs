@@ -106,7 +106,9 @@ fn add_unknown_cause(input: &Evidence<'_>, findings: &mut [Finding]) {
         return;
     }
     let mut problems = findings.iter_mut().filter(|f| f.is_problem() && f.life.is_lasting());
-    let Some(finding) = problems.find(|f| (f.rule().is_symptom)(f, input)) else { return };
+    let Some(finding) = problems.find(|f| f.culprit.is_none() && (f.rule().is_symptom)(f, input)) else {
+        return;
+    };
     let members = finding.rows(input.view);
     let mut observations = vec![Sentence::from("cause unknown")];
     let unusual = input.signals.iter().filter(|r| r.severity().is_some() && r.signal.layer < Layer::Raft);

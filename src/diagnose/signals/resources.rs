@@ -12,6 +12,7 @@ use crate::advice::next_step::FixedStep;
 use crate::diagnose::finding::measurement::{Direction, Unit};
 use crate::diagnose::finding::{Layer, Pane};
 use crate::model::host::clients::ClientOrder;
+use crate::model::host::usage::Resource;
 use crate::model::host::{ProcessState, RESERVED_FILES};
 use crate::model::log::{Cause, LogEvent};
 use crate::model::metrics::RECENT;
@@ -19,10 +20,7 @@ use crate::model::units::time_between;
 use crate::model::{ClusterEvidence, MemberId, MemberView, MetricsSample};
 
 pub(super) const MIB: f64 = 1024.0 * 1024.0;
-const SLOW_DISK: &[FixedStep] = &[
-    FixedStep::shell("look for other writers on its disk", "iotop -o"),
-    FixedStep::advice("if there are none, give etcd a faster disk"),
-];
+const SLOW_DISK: &[FixedStep] = &[FixedStep::advice("if the disk stays slow, give etcd a dedicated SSD")];
 const BUSY_CLIENTS: &[FixedStep] =
     &[FixedStep::advice("make the clients send fewer of the busiest calls, or give etcd more cores")];
 
@@ -103,6 +101,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     Signal {
         name: "cpu_limit",
         label: Some("CPU throttled"),
+        resource: Some(Resource::Cpu),
         unit: Unit::Share,
         source: "its cgroup",
         needs_host: true,
@@ -187,10 +186,11 @@ pub(super) static SIGNALS: &[Signal] = &[
         past_text: "a backend commit took {}",
         meaning: "etcd applies nothing while it writes its changes into the db.",
         next: SLOW_DISK,
+        resource: Some(Resource::Disk),
         ..ROW
     },
     Signal {
-        name: "disk_busy",
+        name: names::DISK_BUSY,
         label: Some("disk utilization"),
         layer: Layer::Disk,
         unit: Unit::Share,
@@ -226,6 +226,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     Signal {
         name: "inodes",
         label: Some("inodes used"),
+        resource: Some(Resource::Space),
         layer: Layer::Disk,
         unit: Unit::Share,
         source: "statvfs on its host",
@@ -273,6 +274,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     Signal {
         name: "cpu_steal",
         label: Some("CPU steal"),
+        resource: Some(Resource::Cpu),
         layer: Layer::Cpu,
         unit: Unit::Share,
         measure: Level(|view, m| view.known_host(m)?.cpu_wait.ok()?.steal),
@@ -286,6 +288,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     Signal {
         name: "cpu_wait",
         label: Some("CPU run queue wait"),
+        resource: Some(Resource::Cpu),
         layer: Layer::Cpu,
         unit: Unit::Share,
         measure: Level(|view, m| view.known_host(m)?.cpu_wait.ok()?.waiting),
@@ -293,15 +296,13 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "etcd waits for a CPU {} of the time",
         past_text: "etcd waited for a CPU {} of the time",
         meaning: "etcd is ready to run, and all cores are busy.",
-        next: &[
-            FixedStep::shell("find the busy programs on its host", "top"),
-            FixedStep::advice("move them away, or add CPUs"),
-        ],
+        next: &[FixedStep::advice("if the CPUs stay busy, move work off its host, or add CPUs")],
         ..FROM_PROC
     },
     Signal {
         name: "memory_limit",
         label: Some("memory / limit"),
+        resource: Some(Resource::Memory),
         layer: Layer::Memory,
         unit: Unit::Share,
         source: "/proc and its cgroup",
@@ -317,6 +318,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     },
     Signal {
         name: "swap",
+        resource: Some(Resource::Memory),
         layer: Layer::Memory,
         unit: Unit::Bytes,
         measure: Level(|view, m| Some(view.known_host(m)?.memory.ok()?.swapped.as_f64())),
@@ -328,7 +330,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         ..FROM_PROC
     },
     Signal {
-        name: "memory",
+        name: names::MEMORY,
         label: Some("resident memory"),
         layer: Layer::Memory,
         unit: Unit::Bytes,

@@ -4,6 +4,7 @@ use super::thresholds::LatencyThresholds;
 use crate::advice::next_step::{Action, FixedStep};
 use crate::diagnose::finding::measurement::{Direction, Unit};
 use crate::diagnose::finding::{Layer, Pane};
+use crate::model::host::usage::Resource;
 use crate::model::log::Cause;
 use crate::model::metrics::{GrpcMethod, Histogram};
 use crate::model::{
@@ -53,6 +54,8 @@ pub struct Signal {
     /// The cause under which the same problem appears in the log of etcd.
     pub cause: Option<Cause>,
     pub pane: Pane,
+    /// The resource of its host that other programs can take. A `cause` can name it too.
+    pub resource: Option<Resource>,
     /// Whether a high value can delay the member, and so explain the signals after it.
     pub can_delay: bool,
 }
@@ -81,6 +84,7 @@ pub(crate) const ROW: Signal = Signal {
     action: None,
     cause: None,
     pane: Pane::Signals,
+    resource: None,
     can_delay: true,
 };
 

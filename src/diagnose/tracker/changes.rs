@@ -3,8 +3,8 @@
 use serde::Serialize;
 
 use super::FindingTracker;
-use crate::diagnose::finding::Finding;
 use crate::diagnose::finding::life::LifeStage;
+use crate::diagnose::finding::{Finding, FindingKey};
 use crate::model::Severity;
 
 /// What has happened to a finding. A new value is not a change.
@@ -15,6 +15,8 @@ pub enum FindingChange {
     Found,
     Worse,
     Better,
+    /// Its culprit is known now.
+    Traced,
     /// A problem has ended, or advice is gone. Only the problem has [`LifeStage::Ended`].
     Over,
 }
@@ -35,7 +37,11 @@ impl Weight {
 
 /// The findings whose start was reported, and whose end was not. They stay while a worse problem hides them.
 #[derive(Clone, Debug, Default)]
-pub struct ReportedFindings(Vec<(Finding, Weight)>);
+pub struct ReportedFindings {
+    open: Vec<(Finding, Weight)>,
+    /// The open findings whose culprit was reported.
+    traced: Vec<FindingKey>,
+}
 
 impl ReportedFindings {
     /// Returns the changes since the last call, the ends first.
@@ -46,12 +52,12 @@ impl ReportedFindings {
         is_wanted: fn(&Finding) -> bool,
     ) -> Vec<(FindingChange, Finding)> {
         let mut changes = Vec::new();
-        for (old, weight) in std::mem::take(&mut self.0) {
+        for (old, weight) in std::mem::take(&mut self.open) {
             match tracker.follow_up(&old) {
                 Some(now) if now.life.stage == LifeStage::Ended => changes.push((FindingChange::Over, now)),
-                Some(now) => self.0.push((now, weight)),
+                Some(now) => self.open.push((now, weight)),
                 None if findings.iter().flat_map(Finding::parts).any(|f| f.key == old.key) => {
-                    self.0.push((old, weight));
+                    self.open.push((old, weight));
                 }
                 // A worse finding has replaced it.
                 None if old.parts()[0].can_end() => {}
@@ -60,14 +66,20 @@ impl ReportedFindings {
         }
         for f in findings.iter().filter(|f| is_wanted(f)) {
             let weight = Weight::of(f);
-            match self.0.extract_if(.., |(old, _)| old.key == f.key).map(|(_, before)| before).max() {
+            let is_newly_traced = f.culprit.is_some() && !self.traced.contains(&f.key);
+            if is_newly_traced {
+                self.traced.push(f.key.clone());
+            }
+            match self.open.extract_if(.., |(old, _)| old.key == f.key).map(|(_, before)| before).max() {
                 None => changes.push((FindingChange::Found, f.clone())),
                 Some(before) if before < weight => changes.push((FindingChange::Worse, f.clone())),
                 Some(before) if before > weight => changes.push((FindingChange::Better, f.clone())),
+                Some(_) if is_newly_traced => changes.push((FindingChange::Traced, f.clone())),
                 Some(_) => {}
             }
-            self.0.push((f.clone(), weight));
+            self.open.push((f.clone(), weight));
         }
+        self.traced.retain(|key| self.open.iter().any(|(f, _)| f.key == *key));
         changes
     }
 }

@@ -27,7 +27,7 @@ use crate::host::files::{HostFiles, free_space, lacks_inodes};
 use crate::host::log::sources::read_setup_log;
 use crate::host::log::supervisor::read_supervisor;
 use crate::host::log::without_exit;
-use crate::host::process::oom_kills::read_oom_kills;
+use crate::host::process::kernel_log::read_oom_kills;
 use crate::host::process::procfs::HostProcess;
 use crate::host::process::record::SeenProcess;
 use crate::host::process::search::process_of;

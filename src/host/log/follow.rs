@@ -16,7 +16,7 @@ use super::sources::{files_of_pod, journal, pod_log_files};
 use crate::host::discovery::distribution::stored_setups;
 use crate::host::files::{HostFiles, has_extension, is_same_file, responding_entries};
 use crate::host::process::container_engine::{container_engines, docker_log_file, timed_log};
-use crate::host::process::oom_kills::read_oom_kills;
+use crate::host::process::kernel_log::read_oom_kills;
 use crate::host::process::procfs::{HostProcess, OpenFile};
 use crate::host::process::search::process_of;
 use crate::host::process::trust::etcd_processes;

@@ -4,9 +4,11 @@ use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
 
+use super::procfs::number_after;
 use crate::host::files::read_text;
 use crate::model::Bytes;
-use crate::model::host::HostValue;
+use crate::model::host::{Disk, HostValue};
+use crate::os::files;
 
 pub(super) const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
@@ -29,12 +31,35 @@ fn group_path<'a>(cgroups: &'a str, controller: &str) -> Option<&'a str> {
 
 /// Returns the smallest limit.
 pub(super) fn memory_limit(cgroups: &str, root: &Path) -> HostValue<Option<Bytes>> {
+    Ok(directories(cgroups, root, "memory")?.iter().filter_map(|group| own_memory_limit(group)).min())
+}
+
+fn own_memory_limit(group: &Path) -> Option<Bytes> {
     /// Version 1 shows a number near 2^63 for no limit.
     const UNLIMITED: u64 = 1 << 62;
-    let groups = directories(cgroups, root, "memory")?;
-    let files = groups.iter().cartesian_product(["memory.max", "memory.limit_in_bytes"]);
-    let limits = files.filter_map(|(group, file)| read_text(group.join(file)).trim().parse().ok());
-    Ok(limits.filter(|bytes| *bytes < UNLIMITED).min().map(Bytes))
+    let files = ["memory.max", "memory.limit_in_bytes"].into_iter();
+    let limit = files.filter_map(|file| read_text(group.join(file)).trim().parse().ok()).min()?;
+    (limit < UNLIMITED).then_some(Bytes(limit))
+}
+
+/// Returns the CPU limit in cores and the memory limit of a cgroup, without the limits above it.
+pub(super) fn own_limits(cgroups: &str, root: &Path) -> (Option<f64>, Option<Bytes>) {
+    let own = |controller| directories(cgroups, root, controller).ok()?.into_iter().next();
+    let cores = own("cpu").and_then(cpu_limit).map(|(_, cores)| cores);
+    (cores, own("memory").and_then(|group| own_memory_limit(&group)))
+}
+
+/// Returns the bytes that a cgroup has read and written, on the one of `disks` where it has most.
+///
+/// The result is `None` without the `io` controller of version 2. Version 1 counts no buffered write.
+pub(super) fn disk_bytes(cgroups: &str, root: &Path, disks: &[Disk]) -> Option<(u64, u64)> {
+    let text = files::read_to_string(root.join(group_path(cgroups, "")?).join("io.stat")).ok()?;
+    let counters = disks.iter().map(|disk| {
+        let line = text.lines().find(|line| line.split(' ').next() == Some(&disk.number));
+        let counter = |name| line?.split(' ').find_map(|word| number_after(word, name));
+        (counter("rbytes=").unwrap_or(0), counter("wbytes=").unwrap_or(0))
+    });
+    counters.max_by_key(|(read, written): &(u64, u64)| read.saturating_add(*written))
 }
 
 /// Returns each cgroup that has a CPU limit, with that limit in cores.

@@ -116,6 +116,12 @@ pub(crate) fn stored_containers(host: &HostFiles) -> Vec<Container> {
     found.filter_map(|json| Container::new(host, InstallationKind::Docker, json)).collect()
 }
 
+/// Returns `None` for a container of another engine, and for a user other than root.
+pub(super) fn stored_container_name(host: &HostFiles, id: &str) -> Option<String> {
+    let file = host.checked_path(Path::new(DOCKER_CONTAINERS).join(id).join("config.v2.json")).ok()?;
+    Some(read_json(&file)?["Name"].as_str()?.trim_start_matches('/').into())
+}
+
 /// Joins Docker's files of a container to what `inspect` would print.
 fn read_stored(directory: &Path) -> Option<Value> {
     let mut json = read_json(&directory.join("config.v2.json")).filter(Value::is_object)?;

@@ -1,4 +1,4 @@
-//! Measures how long a process waits for a CPU.
+//! Measures how busy the CPUs are, and how long a process waits for one.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -7,12 +7,42 @@ use super::procfs::number_after;
 use crate::host::files::{entries, read_process_file, read_text};
 use crate::model::host::CpuWait;
 
+/// The time of all CPUs of the host since the boot, in hundredths of a second.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct CpuTicks {
+    pub core_count: u32,
+    total: u64,
+    /// This includes the time in which a task has waited for I/O.
+    idle: u64,
+    stolen: u64,
+}
+
+impl CpuTicks {
+    /// `stat` is the text of `/proc/stat`.
+    pub fn parse(stat: &str) -> Option<Self> {
+        let ticks: Vec<u64> = stat.split_whitespace().skip(1).take(8).map_while(|n| n.parse().ok()).collect();
+        let &[_, _, _, idle, io_wait, _, _, stolen] = &ticks[..] else { return None };
+        let core_count = stat.lines().skip(1).take_while(|line| line.starts_with("cpu")).count();
+        let total = ticks.iter().sum();
+        Some(Self { core_count: core_count.try_into().ok()?, total, idle: idle + io_wait, stolen })
+    }
+
+    /// Returns the share of the time in which the CPUs were not idle.
+    pub fn busy_since(self, before: Self) -> f64 {
+        share_of_whole((self.total - self.idle, self.total), (before.total - before.idle, before.total))
+    }
+
+    fn stolen_since(self, before: Self) -> f64 {
+        share_of_whole((self.stolen, self.total), (before.stolen, before.total))
+    }
+}
+
 /// Counters of the kernel at one time. Each pair has a part and its whole.
 #[derive(Debug)]
 pub(super) struct CpuCounters {
     waiting: Option<Duration>,
     pressure: Option<Duration>,
-    stolen_ticks: Option<(u64, u64)>,
+    ticks: Option<CpuTicks>,
     throttled_periods: Vec<(u64, u64)>,
 }
 
@@ -24,8 +54,6 @@ impl CpuCounters {
             tasks.filter_map(|stat| stat.split(' ').nth(1)?.parse().ok()).reduce(u64::saturating_add);
         let pressure = read_text(process.with_file_name("pressure").join("cpu"));
         let pressure = pressure.split_whitespace().find_map(|word| number_after(word, "total="));
-        let stat = read_text(process.with_file_name("stat"));
-        let ticks: Vec<u64> = stat.split_whitespace().skip(1).take(8).map_while(|n| n.parse().ok()).collect();
         let periods = limits.iter().filter_map(|(group, _)| {
             let stat = read_text(group.join("cpu.stat"));
             number_after(&stat, "nr_throttled").zip(number_after(&stat, "nr_periods"))
@@ -33,20 +61,19 @@ impl CpuCounters {
         Self {
             waiting: waiting.map(Duration::from_nanos),
             pressure: pressure.map(Duration::from_micros),
-            stolen_ticks: ticks.get(7).map(|stolen| (*stolen, ticks.iter().sum())),
+            ticks: CpuTicks::parse(&read_text(process.with_file_name("stat"))),
             throttled_periods: periods.collect(),
         }
     }
 
     pub(crate) fn since(&self, before: &Self, span: Duration) -> CpuWait {
         let periods = self.throttled_periods.iter().zip(&before.throttled_periods);
+        let ticks = self.ticks.zip(before.ticks);
         CpuWait {
+            host_busy: ticks.map(|(now, before)| now.busy_since(before)),
             waiting: share_of_time(self.waiting, before.waiting, span),
             throttled: periods.map(|(now, before)| share_of_whole(*now, *before)).reduce(f64::max),
-            steal: self
-                .stolen_ticks
-                .zip(before.stolen_ticks)
-                .map(|(now, before)| share_of_whole(now, before)),
+            steal: ticks.map(|(now, before)| now.stolen_since(before)),
             pressure: share_of_time(self.pressure, before.pressure, span),
         }
     }

@@ -13,6 +13,7 @@ use crate::model::host::local_etcd::{BlockingProcess, LocalEtcd};
 use crate::model::host::peer_link::PeerLink;
 use crate::model::host::peer_probe::PeerProbe;
 use crate::model::host::pods::PodReport;
+use crate::model::host::usage::HostUsage;
 use crate::model::host::{DataDisk, HostValue, MemberHost};
 use crate::model::installation::LocalContainer;
 use crate::model::member::MemberLog;
@@ -32,6 +33,8 @@ pub struct ClusterEvidence {
     pub lacks_local_etcd: bool,
     /// One statement for each mount of this host that etcdtop skips now.
     pub hung_mounts: Vec<UntrustedText>,
+    /// `None` unless a screen, a command or a finding needs it. See [`Self::usage_beside`].
+    pub host_usage: Option<Arc<HostValue<HostUsage>>>,
     /// The pods of members that are not healthy.
     pub pod_reports: Vec<PodReport>,
     /// The cluster differs from what this host remembers.
@@ -136,6 +139,20 @@ impl ClusterEvidence {
     /// Returns `None` unless the member runs on this host, and the host could be read.
     pub fn known_host(&self, m: &MemberView) -> Option<&MemberHost> {
         self.of(m).host.as_deref()?.as_ref().ok()
+    }
+
+    /// Returns whether the member runs on this host, or should run here.
+    pub fn is_local(&self, m: &MemberView) -> bool {
+        self.known_host(m).is_some()
+            || self.local_etcd_of(m).is_some_and(|etcd| etcd.pid.is_some() || !m.state.is_responding())
+    }
+
+    /// Returns what the programs of this host use. `None` for a member on another host.
+    pub fn usage_beside(&self, m: &MemberView) -> Option<&HostUsage> {
+        if !self.is_local(m) {
+            return None;
+        }
+        self.host_usage.as_deref()?.as_ref().ok()
     }
 
     pub fn known_log(&self, m: &MemberView) -> Option<&MemberLog> {

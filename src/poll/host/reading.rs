@@ -41,6 +41,10 @@ impl<S> Clone for BlockingState<S> {
 }
 
 impl<S: Send + 'static> BlockingState<S> {
+    pub(crate) fn new(state: S) -> Self {
+        Self(Arc::new(state.into()))
+    }
+
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         limit: Duration,

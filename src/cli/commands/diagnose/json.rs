@@ -36,6 +36,8 @@ pub struct FindingJson<'a> {
     peak: Option<f64>,
     #[serde(rename = "clues")]
     observations: Vec<String>,
+    /// The service, pod, container or program that takes the disk, the CPUs or the memory.
+    culprit: Option<&'a str>,
     meaning: &'static str,
     next: String,
     /// The key for the next step on the dashboard.
@@ -79,6 +81,7 @@ impl<'a> FindingJson<'a> {
             episodes: f.life.current_episodes().len().max(1),
             peak: f.measurement.map(|m| m.peak),
             observations: f.observations.iter().map(ToString::to_string).collect(),
+            culprit: f.culprit.as_ref().map(|culprit| culprit.name.as_str()),
             meaning: f.meaning,
             copies: f.next.copies(),
             next: f.next.to_string(),

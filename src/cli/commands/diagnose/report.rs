@@ -11,6 +11,7 @@ use super::client_access;
 use super::hosts::{self, HostJson};
 use super::json::{FindingJson, SignalJson};
 use super::layout::{output_width, paragraph, row};
+use super::resources::{format_kernel_messages, format_resources, recent_kernel_messages, shown_members};
 use super::text::{format_findings, format_not_read, format_recent, format_signals};
 use super::this_host::ThisHost;
 use crate::cli::collector::Collector;
@@ -20,13 +21,17 @@ use crate::config::Settings;
 use crate::dashboard::state::Keymap;
 use crate::diagnose::host_sections::HostRow;
 use crate::diagnose::readings::Reading;
+use crate::diagnose::resources::MemberResources;
 use crate::diagnose::{Diagnosis, Finding, FindingKind, NotRead, RecentEvent, Sources, list_recent_events};
 use crate::model::cluster::hashes::HashCheck;
+use crate::model::host::usage::KernelMessage;
 use crate::model::installation::InstallationKind;
 use crate::model::metrics::NOW;
 use crate::model::text::printable;
 use crate::model::units::age;
-use crate::model::{ClusterEvidence, ClusterId, MemberState, Severity, Verdict, VerdictKind, sentence};
+use crate::model::{
+    ClusterEvidence, ClusterId, MemberState, MemberView, Severity, Verdict, VerdictKind, sentence,
+};
 
 pub struct DiagnosisReport<'k> {
     /// The output names the key of each next step.
@@ -59,6 +64,8 @@ pub struct DiagnosisJson<'a> {
     measured: bool,
     findings: Vec<FindingJson<'a>>,
     ended_findings: Vec<FindingJson<'a>>,
+    resources: Vec<MemberResources>,
+    kernel_messages: Option<Vec<&'a KernelMessage>>,
     signals: Vec<SignalJson>,
     recent: &'a [RecentEvent],
     not_read: &'a [NotRead],
@@ -129,6 +136,8 @@ impl<'k> DiagnosisReport<'k> {
             measured: self.has_rates,
             findings: self.findings.iter().map(|f| FindingJson::new(&self.view, f, self.keys)).collect(),
             ended_findings: self.ended.iter().map(|f| FindingJson::new(&self.view, f, self.keys)).collect(),
+            resources: self.view.members.iter().map(|m| self.resources_of(m)).collect(),
+            kernel_messages: recent_kernel_messages(&self.view),
             signals: self.signals.iter().map(|reading| SignalJson::new(&self.view, reading)).collect(),
             recent: &self.recent,
             not_read: &self.not_read,
@@ -186,23 +195,42 @@ impl<'k> DiagnosisReport<'k> {
     }
 
     pub(super) fn format(&self, explain: bool) -> String {
-        self.format_first(explain) + &self.format_footer()
+        self.format_problems(explain)
+            + &self.format_resources()
+            + &self.format_evidence(explain)
+            + &self.format_footer()
     }
 
-    /// Returns the text without the list of unread sources, which can still be read later.
+    /// Returns the text without rates and without the list of unread sources. Both need more time.
     pub(super) fn format_first(&self, explain: bool) -> String {
-        self.format_verdict("")
-            + &format_findings(&self.view, &self.findings, self.keys, explain)
-            + &client_access::format(&self.client_access)
+        self.format_problems(explain) + &self.format_evidence(explain)
+    }
+
+    fn format_problems(&self, explain: bool) -> String {
+        self.format_verdict("") + &format_findings(&self.view, &self.findings, self.keys, explain)
+    }
+
+    fn resources_of(&self, m: &MemberView) -> MemberResources {
+        MemberResources::new(&self.view, &self.signals, &self.findings, m)
+    }
+
+    fn format_resources(&self) -> String {
+        let members = shown_members(&self.view, &self.findings).into_iter();
+        members.map(|m| format_resources(&self.resources_of(m))).collect()
+    }
+
+    fn format_evidence(&self, explain: bool) -> String {
+        client_access::format(&self.client_access)
             + &self.format_this_host(None, explain)
             + &format_signals(&self.view, &self.signals, false)
             + &format_recent(&self.recent, explain)
+            + &format_kernel_messages(&self.view)
     }
 
     /// Returns what has changed since `first`, which is on the screen already. The last line has the verdict.
     pub(super) fn format_changes(&self, first: &Self, duration: Duration, explain: bool) -> String {
         let mut new = self.findings.clone();
-        new.retain(|f| !first.findings.iter().any(|old| is_same(old, f) && old.next == f.next));
+        new.retain(|f| !first.findings.iter().any(|old| is_same(old, f) && has_same_cause(old, f)));
         // The first answer has already pointed to the last resort.
         if !explain
             && self.verdict.kind == VerdictKind::QuorumLost
@@ -216,6 +244,7 @@ impl<'k> DiagnosisReport<'k> {
             out += &paragraph("", sentence!("no longer: {}", old.line()));
         }
         out += &format_findings(&self.view, &new, self.keys, explain);
+        out += &self.format_resources();
         out += &client_access::format(&self.client_access);
         out += &self.format_this_host(ThisHost::find(&first.view).as_ref(), explain);
         if new.iter().any(|f| f.kind == FindingKind::Signal) {
@@ -266,6 +295,10 @@ impl<'k> DiagnosisReport<'k> {
         }
         if out.is_empty() { out } else { format!("\n{out}") }
     }
+}
+
+fn has_same_cause(a: &Finding, b: &Finding) -> bool {
+    a.next == b.next && a.culprit.is_some() == b.culprit.is_some()
 }
 
 fn is_same(a: &Finding, b: &Finding) -> bool {

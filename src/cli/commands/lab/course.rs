@@ -26,7 +26,7 @@ const PART_COLUMNS: usize = COLUMNS / PARTS.len();
 
 const KEYS: &str = "\
 The coach at the bottom or on the right shows your task. Capitals need shift.
-  A  actions on the cluster    1 to 7  screens    n  select the next member
+  A  actions on the cluster    1 to 8  screens    n  select the next member
   C  all texts of the coach    i       a hint     !  a shell with etcdctl
 etcdtop shows a plan before each change. The arrows change its options. To
 start it, type the name if it asks for one, and press enter.

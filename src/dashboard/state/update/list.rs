@@ -77,7 +77,7 @@ pub(super) fn select_important_member(state: &mut State) {
     let Some(new) = failing.iter().find(|id| !before.contains(id)).or(working.as_ref()) else { return };
     let is_in_use = state.overlay.is_some()
         || state.charts.evidence.is_some()
-        || matches!(state.screen, Screen::Members | Screen::Internals)
+        || matches!(state.screen, Screen::Members | Screen::Internals | Screen::Host)
         || !state.lists.filter(ListId::Members).is_empty()
         || state.lists.member_selected_at.is_some_and(|at| time_between(at, state.wall_time) < SELECTION_AGE);
     if !is_in_use && !selected_member(state).is_some_and(|id| failing.contains(&id)) {

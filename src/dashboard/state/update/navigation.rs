@@ -31,6 +31,9 @@ pub(super) fn show(state: &mut State, screen: Screen) {
         // These screens compare all members, and `/` filters their rows.
         state.lists.filters.remove(&ListId::Members);
     }
+    if screen == Screen::Host && state.screen != screen {
+        select_local_member(state);
+    }
     state.screen = screen;
     state.details = None;
     state.charts.evidence = None;
@@ -42,6 +45,15 @@ pub(super) fn show(state: &mut State, screen: Screen) {
     // Another program may have saved or removed a snapshot.
     if screen == Screen::Snapshots {
         state.effects.push(Effect::Snapshots(SnapshotTask::List));
+    }
+}
+
+/// The Host screen has most to show for a member of this host.
+fn select_local_member(state: &mut State) {
+    let view = &state.shown.view;
+    let mut members = state.members().selected().into_iter().chain(&view.members);
+    if let Some(key) = members.find(|m| view.is_local(m)).and_then(ListRow::key) {
+        list::select_member(state, key);
     }
 }
 
@@ -213,7 +225,9 @@ fn show_evidence_of(state: &mut State, selected: Option<&FindingKey>) {
     let Some(next) = next else { return state.show_message("this finding is gone") };
     let Some((finding, since)) = origin.findings.iter().cycle().nth(next).cloned() else { return };
     open_pane(state, &finding);
-    let first = finding.members.first().and_then(|key| key.find(&state.shown.view));
+    let view = &state.shown.view;
+    let mut members = finding.members.iter().filter_map(|key| key.find(view));
+    let first = members.find(|m| !finding.needs_usage() || view.is_local(m));
     if let Some(key) = first.or_else(|| fullest_member(state, finding.pane)).and_then(ListRow::key) {
         list::select_member(state, key);
     }
@@ -230,6 +244,7 @@ fn open_pane(state: &mut State, finding: &Finding) {
     match finding.pane {
         Pane::Explanation => explain(state),
         Pane::MemberDetails => open_member(state),
+        Pane::Host(_) => show(state, Screen::Host),
         Pane::Snapshots => show(state, Screen::Snapshots),
         Pane::Sizes(_) => show(state, Screen::Internals),
         Pane::Keys => {

@@ -90,6 +90,9 @@ pub(super) fn on_view(state: &mut State, mut evidence: Arc<ClusterEvidence>) {
             FindingChange::Found => events.push(finding_event(&evidence, &f.key, f.severity, f.line())),
             _ => {}
         }
+        if let Some(culprit) = f.culprit {
+            events.push(finding_event(&evidence, &f.key, Severity::Note, culprit.line));
+        }
     }
     events.retain(|event| !is_explained_slowness(event, &before, &evidence, &findings));
     for event in maintenance::defragmentation_events(&state.shown, &evidence) {

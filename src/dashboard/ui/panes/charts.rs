@@ -70,7 +70,7 @@ fn of_members<'a>(
         style: member_style(state, Some(id)),
         graph: GraphType::Line,
     });
-    TimeChart { axis, title: spans![""], unit, series: series.collect(), limit: None, captions }
+    TimeChart { axis, title: spans![""], unit, series: series.collect(), min_top: 0.0, limit: None, captions }
 }
 
 fn chart_title(axis: &TimeAxis, area: Rect, name: &str, mut now: StyledLine) -> StyledLine {
@@ -119,6 +119,27 @@ pub fn draw_signal(state: &State, area: Rect, surface: &mut Surface, signal: &Si
     TimeChart { title, limit: limit_of(signal), ..chart }.draw(state, area, surface);
 }
 
+/// A chart of one signal of one member.
+pub struct MemberChart {
+    pub title: StyledLine,
+    pub signal: &'static str,
+    pub unit: Unit,
+    /// The scale reaches this value or more.
+    pub min_top: f64,
+    /// A value is valid for this long.
+    pub max_age: Duration,
+}
+
+pub fn draw_member(state: &State, area: Rect, surface: &mut Surface, m: &MemberView, chart: MemberChart) {
+    let MemberChart { title, signal, unit, min_top, max_age } = chart;
+    let axis = axis_of(state, area);
+    let values = m.id.map(|id| axis.values(id, signal, max_age)).unwrap_or_default();
+    let captions = Vec::from_iter(peak(&values).map(|max| format!("max {}", unit.format(max)).into()));
+    let series = vec![Series { values, style: member_style(state, m.id), graph: GraphType::Bar }];
+    let limit = find_signal(signal).and_then(limit_of);
+    TimeChart { axis, title, unit, series, min_top, limit, captions }.draw(state, area, surface);
+}
+
 /// With the start of an operation, the title has the newest rate, and the caption has that before the start.
 pub fn draw_writes(state: &State, area: Rect, surface: &mut Surface, start: Option<Timestamp>) {
     let axis = axis_of(state, area);
@@ -140,6 +161,7 @@ pub fn draw_writes(state: &State, area: Rect, surface: &mut Surface, start: Opti
         title: chart_title(&axis, area, "Writes", now.unwrap_or_else(|| value(None::<&str>))),
         unit: Unit::PerSecond,
         series: vec![Series { values, style: NEUTRAL, graph: GraphType::Bar }],
+        min_top: 0.0,
         limit: None,
         captions: caption.into_iter().map(Into::into).collect(),
     };

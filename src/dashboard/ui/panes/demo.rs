@@ -36,7 +36,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
             press(ActionId::Show(Screen::Internals), "for the Raft log. "),
             press(ActionId::LabMenu, "and repair all.")
         ],
-        _ => "Done. Try the screens 1 to 7. For lessons, run: etcdtop lab course".into(),
+        _ => "Done. Try the screens 1 to 8. For lessons, run: etcdtop lab course".into(),
     };
     surface.line(area.inner(Margin::new(1, 0)), spans![styled(" DEMO ", BADGE), " ", text]);
 }

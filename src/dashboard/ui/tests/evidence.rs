@@ -1,5 +1,7 @@
 //! The screens Members, Load and Log, the way to them from a finding, and the header above them.
 
+mod host;
+
 use std::sync::LazyLock;
 
 use itertools::{Itertools, iproduct};

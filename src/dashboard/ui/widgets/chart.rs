@@ -31,6 +31,8 @@ pub struct TimeChart<'a> {
     pub unit: Unit,
     /// The last one is drawn on top.
     pub series: Vec<Series>,
+    /// The scale reaches this value or more.
+    pub min_top: f64,
     /// A dotted line with its name.
     pub limit: Option<(f64, String)>,
     /// The first text that fits stands between the times.
@@ -52,7 +54,7 @@ impl TimeChart<'_> {
         let highest = self.series.iter().filter_map(|series| peak(&series.values)).fold(0.0, f64::max);
         // A value near its limit is shown with that limit.
         let near_limit = self.limit.as_ref().map(|(limit, _)| *limit).filter(|limit| highest > limit / 2.0);
-        let top = round_up(highest.max(near_limit.unwrap_or(0.0)), self.unit);
+        let top = round_up(highest.max(near_limit.unwrap_or(self.min_top)), self.unit);
         let limit = self.limit.filter(|(limit, _)| *limit <= top);
         surface.pane(area, self.title, limit.as_ref().map(|(_, name)| styled(format!("┈ {name}"), WARNING)));
 

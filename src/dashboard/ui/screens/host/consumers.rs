@@ -1,0 +1,132 @@
+//! The top consumers of one resource of this host, with etcd among them.
+
+use std::ops::RangeInclusive;
+
+use ratatui::layout::Rect;
+use ratatui::style::Style;
+
+use crate::dashboard::state::State;
+use crate::dashboard::ui::style::{Mark, NEUTRAL, PLAIN};
+use crate::dashboard::ui::surface::{Surface, text_columns, title};
+use crate::dashboard::ui::text::lines::{StyledLine, marked, muted, spans, styled, wrap};
+use crate::dashboard::ui::text::names::{member_style, name};
+use crate::dashboard::ui::widgets::bar::two_part_bar;
+use crate::dashboard::ui::widgets::table::{Column, TablePane};
+use crate::diagnose::resources::severity_of;
+use crate::model::host::usage::{Consumer, ConsumerName, HostUsage, Resource};
+use crate::model::units::percent;
+use crate::model::{Bytes, MemberView};
+
+/// With these widths, the columns of the three tables line up, and stay in place.
+const NAME_WIDTHS: RangeInclusive<u16> = 22..=36;
+const VALUE_WIDTH: u16 = 9;
+
+/// A consumer with its name and colour on screen.
+struct ConsumerRow<'a> {
+    consumer: &'a Consumer,
+    label: StyledLine,
+    style: Style,
+}
+
+pub(super) fn draw(state: &State, area: Rect, surface: &mut Surface, m: &MemberView, resource: Resource) {
+    let view = &state.shown.view;
+    let usage = view.usage_beside(m);
+    let blind_spot = usage.and_then(|usage| usage.blind_spot).filter(|_| resource == Resource::Disk);
+    // A small pane needs its rows for the consumers.
+    let footnotes = if area.height > 6 { wrap(muted(blind_spot), text_columns(area)) } else { Vec::new() };
+    let room = usize::from(area.height.saturating_sub(3)).saturating_sub(footnotes.len());
+    let rows = usage.map(|usage| choose_rows(state, usage, m, resource, room)).unwrap_or_default();
+    let place = match resource {
+        _ if footnotes.is_empty() && blind_spot.is_some() => spans!["incomplete"],
+        Resource::Disk if rows.iter().any(|row| !row.consumer.is_per_disk) => spans!["all disks"],
+        Resource::Disk => spans![view.data_disk(m).map(|disk| disk.name())],
+        _ => spans!["on ", name(state, m, 30)],
+    };
+    let (heading, pressure) = match (resource, usage.map(|usage| usage.pressure).unwrap_or_default()) {
+        (Resource::Disk | Resource::Space, pressure) => ("Disk I/O", pressure.io),
+        (Resource::Cpu, pressure) => ("CPU use", pressure.cpu),
+        (Resource::Memory, pressure) => ("Memory use", pressure.memory),
+    };
+    let mut table = TablePane::new(title(heading, place), columns(resource, &rows), &rows);
+    table.note = spans![pressure.map(|share| format!("pressure {}", percent(share)))];
+    table.if_empty = match view.host_usage.as_deref() {
+        Some(Err(reason)) => format!("unknown: {reason}").into(),
+        _ if !state.mode.is_current_time() => "not read at this time".into(),
+        Some(Ok(usage)) if !usage.ranked(resource).is_empty() => "none".into(),
+        _ => "reading".into(),
+    };
+    table.footnotes = footnotes;
+    table.draw(state, area, surface);
+}
+
+/// Returns at most `room` rows, the largest first. The etcd of the member always has one.
+fn choose_rows<'a>(
+    state: &State,
+    usage: &'a HostUsage,
+    m: &MemberView,
+    resource: Resource,
+    room: usize,
+) -> Vec<ConsumerRow<'a>> {
+    let view = &state.shown.view;
+    let host = view.known_host(m);
+    let own = host.and_then(|host| usage.of_etcd(host.pid));
+    let mut ranked = usage.ranked(resource);
+    ranked.retain(|consumer| consumer.amount(resource) > Some(0.0) || Some(*consumer) == own);
+    if let Some(position) = ranked.iter().position(|consumer| Some(*consumer) == own)
+        && room > 1
+        && position >= room
+    {
+        ranked.swap(room - 1, position);
+    }
+    let culprit = usage.culprit(resource).zip(severity_of(&state.shown.findings, m, resource));
+    let rows = ranked.into_iter().take(room).map(|consumer| {
+        let member = view.members.iter().find(|other| {
+            view.known_host(other).is_some_and(|host| consumer.name == ConsumerName::Etcd(host.pid))
+        });
+        let text = consumer.label(host);
+        let (label, style) = match (member, culprit) {
+            (Some(member), _) => {
+                (styled(text, member_style(state, member.id)), member_style(state, member.id))
+            }
+            (_, Some((culprit, severity))) if culprit == consumer => {
+                (marked(severity, text), Mark::from(severity).color())
+            }
+            _ => (styled(text, PLAIN), NEUTRAL),
+        };
+        ConsumerRow { consumer, label, style }
+    });
+    rows.collect()
+}
+
+fn columns<'a, 'r: 'a>(resource: Resource, rows: &[ConsumerRow<'r>]) -> Vec<Column<'a, ConsumerRow<'r>>> {
+    let most = rows.iter().filter_map(|row| row.consumer.amount(resource)).fold(f64::EPSILON, f64::max);
+    let number = |title: &'static str, rank, cell: fn(&Consumer) -> Option<String>| {
+        Column::right(title, rank, move |row: &ConsumerRow| cell(row.consumer)).at_least(VALUE_WIDTH)
+    };
+    let numbers = match resource {
+        Resource::Disk | Resource::Space => [
+            number("WRITES", 0, |c| Some(rate(c.disk?.writes))),
+            number("READS", 0, |c| Some(rate(c.disk?.reads))),
+        ],
+        Resource::Cpu => [
+            number("CORES", 0, |c| Some(format!("{:.2}", c.cores?))),
+            number("LIMIT", 0, |c| Some(format!("{:.2}", c.cpu_limit?))),
+        ],
+        Resource::Memory => [
+            number("USED", 0, |c| Some(c.memory.to_string())),
+            number("LIMIT", 0, |c| Some(c.memory_limit?.to_string())),
+        ],
+    };
+    let label = Column::left("CONSUMER", 1, |row: &ConsumerRow| row.label.clone());
+    let bar = Column::sized("", 1, 6..=30, move |row: &ConsumerRow, width| {
+        two_part_bar([row.consumer.amount(resource).unwrap_or(0.0) / most; 2], width, row.style)
+    });
+    [label.cut_middle(*NAME_WIDTHS.start()).at_least(*NAME_WIDTHS.end()), bar]
+        .into_iter()
+        .chain(numbers)
+        .collect()
+}
+
+fn rate(bytes: Bytes) -> String {
+    if bytes.0 == 0 { "0".into() } else { format!("{bytes}/s") }
+}

@@ -1,0 +1,112 @@
+//! The disks below a file system, and their counters in `/sys`.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use itertools::Itertools;
+
+use crate::host::files::{HostFiles, entries, file_name, read_text};
+use crate::model::host::Disk;
+
+/// The unit of the counters, whatever the size of the real sectors.
+const SECTOR: u64 = 512;
+
+/// Returns the whole disks that hold a partition, a logical volume or a RAID. Other programs share these.
+/// `number` is `MAJOR:MINOR`. The result is empty for a file system without a block device, such as ZFS.
+pub(super) fn disks_below(host: &HostFiles, number: &str) -> Vec<Disk> {
+    let Ok(device) = directory(host, number).canonicalize() else { return Vec::new() };
+    whole_disks(&device).into_iter().unique().collect()
+}
+
+fn directory(host: &HostFiles, number: &str) -> PathBuf {
+    host.path("/sys/dev/block").join(number)
+}
+
+fn whole_disks(device: &Path) -> Vec<Disk> {
+    let is_partition = device.join("partition").exists();
+    let device = if is_partition { device.parent().unwrap_or(device) } else { device };
+    let below = entries(&device.join("slaves")).filter_map(|link| link.canonicalize().ok()).sorted();
+    let disks = below.flat_map(|device| whole_disks(&device)).collect_vec();
+    if !disks.is_empty() {
+        return disks;
+    }
+    vec![Disk {
+        name: file_name(device).as_ref().into(),
+        number: read_text(device.join("dev")).trim().into(),
+        is_rotational: read_text(device.join("queue/rotational")).trim() == "1",
+    }]
+}
+
+/// The totals of a disk since the boot (`Documentation/block/stat.rst`).
+#[derive(Clone, Copy, Debug)]
+pub(super) struct DiskCounters {
+    pub bytes_read: u64,
+    pub bytes_written: u64,
+    pub writes: u64,
+    pub write_time: Duration,
+    pub busy_time: Duration,
+}
+
+impl DiskCounters {
+    pub fn read(host: &HostFiles, disk: &Disk) -> Option<Self> {
+        let text = read_text(directory(host, &disk.number).join("stat"));
+        let fields: Vec<u64> = text.split_whitespace().map_while(|field| field.parse().ok()).collect();
+        let &[_, _, read, _, writes, _, written, write_ms, _, busy_ms, ..] = &fields[..] else { return None };
+        Some(Self {
+            bytes_read: read.saturating_mul(SECTOR),
+            bytes_written: written.saturating_mul(SECTOR),
+            writes,
+            write_time: Duration::from_millis(write_ms),
+            busy_time: Duration::from_millis(busy_ms),
+        })
+    }
+
+    pub const fn since(self, before: Self) -> Self {
+        Self {
+            bytes_read: self.bytes_read.saturating_sub(before.bytes_read),
+            bytes_written: self.bytes_written.saturating_sub(before.bytes_written),
+            writes: self.writes.saturating_sub(before.writes),
+            write_time: self.write_time.saturating_sub(before.write_time),
+            busy_time: self.busy_time.saturating_sub(before.busy_time),
+        }
+    }
+}
+
+/// Returns the counters of each disk, or `None` if one cannot be read.
+pub(super) fn read_counters(host: &HostFiles, disks: &[Disk]) -> Option<Vec<DiskCounters>> {
+    disks.iter().map(|disk| DiskCounters::read(host, disk)).collect()
+}
+
+/// Returns the increase of the disk that was busy for the longest time. A sum would count a mirror twice.
+pub(super) fn busiest(now: &[DiskCounters], before: &[DiskCounters]) -> Option<DiskCounters> {
+    let increases = now.iter().zip(before).map(|(now, before)| now.since(*before));
+    increases.max_by_key(|disk| (disk.busy_time, disk.bytes_written))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn partition_and_logical_volume_lead_to_their_whole_disks() {
+        let root = tempfile::tempdir().unwrap();
+        let host = HostFiles::tree(root.path(), "m1");
+        let devices = host.path("/sys/devices");
+        fs::create_dir_all(host.path("/sys/dev/block")).unwrap();
+        for (path, number) in [("sda", "8:0"), ("sda/sda2", "8:2"), ("sdb", "8:16"), ("dm-0", "253:0")] {
+            fs::create_dir_all(devices.join(path).join("slaves")).unwrap();
+            fs::write(devices.join(path).join("dev"), format!("{number}\n")).unwrap();
+            symlink(devices.join(path), directory(&host, number)).unwrap();
+        }
+        fs::write(devices.join("sda/sda2/partition"), "2\n").unwrap();
+        symlink(devices.join("sda/sda2"), devices.join("dm-0/slaves/sda2")).unwrap();
+        symlink(devices.join("sdb"), devices.join("dm-0/slaves/sdb")).unwrap();
+        let disks = |number| {
+            disks_below(&host, number).iter().map(|disk| format!("{} {}", disk.name, disk.number)).join(", ")
+        };
+        assert_eq!(["8:2", "253:0", "0:41"].map(disks), ["sda 8:0", "sda 8:0, sdb 8:16", ""]);
+    }
+}

@@ -1,0 +1,336 @@
+//! Measures what the services, pods, containers and programs of this host use.
+
+mod groups;
+mod processes;
+
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use itertools::Itertools;
+use procfs_core::{FromRead, Meminfo, parse_pressure_record};
+
+use self::groups::ProcessGroup;
+use self::processes::{ProcessSample, ProcessTable, Work, read_processes};
+use super::cgroup::{CGROUP_ROOT, disk_bytes, own_limits};
+use super::cpu::CpuTicks;
+use super::disks::{DiskCounters, busiest, read_counters};
+use super::kernel_log::KernelLog;
+use crate::host::files::{HostFiles, read_text};
+use crate::model::Bytes;
+use crate::model::host::Disk;
+use crate::model::host::usage::{
+    Consumer, ConsumerName, DiskRates, DiskTraffic, HostUsage, KernelMessage, Pressure,
+};
+use crate::model::metrics::NOW;
+
+/// A limit can change, and the kubelet creates the directory with the name of a pod after its cgroup.
+const MAX_DETAILS_AGE: Duration = Duration::from_secs(30);
+const MAX_KERNEL_MESSAGES: usize = 20;
+/// The starts of the names of programs that etcd or a control plane needs. The kernel cuts a name after 15 bytes.
+const ESSENTIAL_PROGRAMS: [&str; 12] = [
+    "containerd",
+    "crio",
+    "dockerd",
+    "k0s",
+    "k3s",
+    "kube-",
+    "kubelet",
+    "microshift",
+    "openshift-",
+    "rke2",
+    "sshd",
+    "systemd",
+];
+
+/// The work of a consumer, and the process that has done it. A cgroup has no process.
+type WorkItem = (ConsumerName, Option<u32>, Work);
+
+/// The totals of the host at one time, and the work since the reading before.
+#[derive(Debug)]
+struct UsageSample {
+    uptime: Duration,
+    cpu: Option<CpuTicks>,
+    disks: Option<Vec<DiskCounters>>,
+    work: Vec<WorkItem>,
+}
+
+#[derive(Debug)]
+struct GroupDetails {
+    name: ConsumerName,
+    cpu_limit: Option<f64>,
+    memory_limit: Option<Bytes>,
+}
+
+/// Reads all processes repeatedly. Rates need two readings, and cover the same time as the signals.
+#[derive(Debug)]
+pub struct UsageReader {
+    host: HostFiles,
+    disks: Vec<Disk>,
+    processes: ProcessTable,
+    details: HashMap<ProcessGroup, GroupDetails>,
+    details_read_at: Duration,
+    /// The bytes of each group on `disks`, if its cgroup counts them.
+    group_bytes: HashMap<ProcessGroup, Work>,
+    /// A consumer stays in this set after its processes have exited.
+    essential: HashSet<ConsumerName>,
+    samples: VecDeque<UsageSample>,
+    kernel: Option<(KernelLog, VecDeque<KernelMessage>)>,
+}
+
+impl UsageReader {
+    pub fn new(host: HostFiles) -> Self {
+        Self {
+            kernel: KernelLog::open(&host).map(|log| (log, VecDeque::new())),
+            host,
+            disks: Vec::new(),
+            processes: ProcessTable::new(),
+            details: HashMap::new(),
+            details_read_at: Duration::ZERO,
+            group_bytes: HashMap::new(),
+            essential: HashSet::new(),
+            samples: VecDeque::new(),
+        }
+    }
+
+    /// `members` are the ids of the etcd processes, and `disks` hold their data.
+    /// Without disks, as while etcd restarts, the previous ones stay.
+    pub fn read(&mut self, members: &[u32], disks: &[Disk]) -> HostUsage {
+        if !disks.is_empty() && disks != self.disks {
+            self.disks = disks.to_vec();
+            self.group_bytes.clear();
+            self.samples.clear();
+        }
+        let uptime = self.uptime();
+        self.processes = read_processes(&self.host.path("/proc"), std::mem::take(&mut self.processes));
+        self.leave_own_group();
+        self.read_details(members, uptime);
+        let (mut consumers, work) = self.split_work(members);
+        let cpu = CpuTicks::parse(&self.read_kernel_file("stat"));
+        self.samples.push_back(UsageSample {
+            uptime,
+            cpu,
+            disks: read_counters(&self.host, &self.disks),
+            work,
+        });
+        while self.samples.len() > 2 && uptime.saturating_sub(self.samples[0].uptime) > NOW {
+            self.samples.pop_front();
+        }
+        let mut usage = self.read_totals();
+        self.add_rates(&mut consumers, &mut usage);
+        for (name, consumer) in consumers {
+            usage.consumers.push(Consumer { is_essential: self.essential.contains(&name), ..consumer });
+        }
+        usage
+    }
+
+    fn read_kernel_file(&self, name: &str) -> String {
+        read_text(self.host.path("/proc").join(name))
+    }
+
+    fn cgroup_root(&self) -> PathBuf {
+        self.host.path(CGROUP_ROOT)
+    }
+
+    /// Unlike the wall clock, this time is never set.
+    fn uptime(&self) -> Duration {
+        let seconds = self.read_kernel_file("uptime").split(' ').next().and_then(|text| text.parse().ok());
+        Duration::try_from_secs_f64(seconds.unwrap_or(0.0)).unwrap_or_default()
+    }
+
+    /// If etcdtop runs in a container, all that it sees can be in that one group. Names of programs say more.
+    fn leave_own_group(&mut self) {
+        let own = ProcessGroup::find(&self.read_kernel_file("self/cgroup"));
+        for process in self.processes.values_mut().filter(|process| process.group == own) {
+            process.group = None;
+        }
+    }
+
+    fn read_details(&mut self, members: &[u32], uptime: Duration) {
+        if uptime.saturating_sub(self.details_read_at) > MAX_DETAILS_AGE {
+            self.details.clear();
+            self.details_read_at = uptime;
+        }
+        let root = self.cgroup_root();
+        for (pid, process) in &self.processes {
+            let Some(group) = &process.group else { continue };
+            if !self.details.contains_key(group) {
+                let (cpu_limit, memory_limit) = own_limits(&group.cgroups, &root);
+                let name = group.resolve_name(&self.host);
+                self.details.insert(group.clone(), GroupDetails { name, cpu_limit, memory_limit });
+            }
+            if is_member(*pid, process, members)
+                && let Some(details) = self.details.get_mut(group)
+            {
+                details.name = ConsumerName::Etcd(*pid);
+            }
+        }
+    }
+
+    /// Returns the consumers that have a process now, without rates, and all work since the last reading.
+    fn split_work(&mut self, members: &[u32]) -> (BTreeMap<ConsumerName, Consumer>, Vec<WorkItem>) {
+        let mut consumers = BTreeMap::new();
+        let mut work = self.read_group_bytes();
+        for (&pid, process) in &self.processes {
+            let details = process.group.as_ref().and_then(|group| self.details.get(group));
+            let name = match details {
+                _ if is_member(pid, process, members) => ConsumerName::Etcd(pid),
+                Some(details) => details.name.clone(),
+                None if process.is_kernel => ConsumerName::Kernel,
+                None if pid == std::process::id() => ConsumerName::Etcdtop,
+                None => ConsumerName::Process(process.name.as_str().into()),
+            };
+            let consumer = consumers.entry(name.clone()).or_insert_with(|| idle_consumer(name.clone()));
+            if is_essential(process, &name) {
+                self.essential.insert(name.clone());
+            }
+            consumer.is_per_disk = process.group.as_ref().is_some_and(|g| self.group_bytes.contains_key(g));
+            consumer.memory.0 += process.memory;
+            consumer.cpu_limit = details.and_then(|details| details.cpu_limit);
+            consumer.memory_limit = details.and_then(|details| details.memory_limit);
+            if consumer.is_per_disk || process.has_disk_counters {
+                consumer.disk = Some(DiskRates::default());
+            }
+            let mut increase = process.increase;
+            if consumer.is_per_disk {
+                increase = Work { ticks: increase.ticks, ..Work::default() };
+            }
+            if increase != Work::default() {
+                work.push((name, Some(pid), increase));
+            }
+        }
+        (consumers, work)
+    }
+
+    /// Returns the bytes since the last reading, of each group whose cgroup tells the disks apart.
+    fn read_group_bytes(&mut self) -> Vec<WorkItem> {
+        let before = std::mem::take(&mut self.group_bytes);
+        let root = self.cgroup_root();
+        let mut work = Vec::new();
+        for (group, details) in &self.details {
+            let Some((bytes_read, bytes_written)) = disk_bytes(&group.cgroups, &root, &self.disks) else {
+                continue;
+            };
+            let total = Work { ticks: 0, bytes_read, bytes_written };
+            self.group_bytes.insert(group.clone(), total);
+            if let Some(before) = before.get(group).filter(|before| **before != total) {
+                work.push((details.name.clone(), None, total.since(*before)));
+            }
+        }
+        work
+    }
+
+    /// Also adds the consumers that have worked in the last 30 s, and have no process now.
+    fn add_rates(&self, consumers: &mut BTreeMap<ConsumerName, Consumer>, usage: &mut HostUsage) {
+        let (Some(first), Some(last)) = (self.samples.front(), self.samples.back()) else { return };
+        let span = last.uptime.saturating_sub(first.uptime);
+        if span.is_zero() {
+            for consumer in consumers.values_mut() {
+                consumer.disk = None;
+            }
+            return;
+        }
+        let items = self.samples.iter().skip(1).flat_map(|sample| &sample.work);
+        let items = items.into_group_map_by(|(name, ..)| name);
+        for name in items.keys() {
+            consumers.entry((*name).clone()).or_insert_with(|| Consumer {
+                disk: Some(DiskRates::default()),
+                ..idle_consumer((*name).clone())
+            });
+        }
+        for consumer in consumers.values_mut() {
+            let own = items.get(&consumer.name).map_or(&[][..], Vec::as_slice);
+            let mut sum = Work::default();
+            for (_, _, work) in own {
+                sum += *work;
+            }
+            consumer.cores = Some(Duration::from_millis(sum.ticks.saturating_mul(10)).div_duration_f64(span));
+            consumer.disk = consumer.disk.and(Some(rates(sum.bytes_read, sum.bytes_written, span)));
+            let active = own.iter().filter_map(|(_, pid, _)| *pid).all_equal_value();
+            consumer.pid = active.ok().filter(|pid| self.processes.contains_key(pid));
+        }
+        usage.cpu_busy = last.cpu.zip(first.cpu).map(|(now, before)| now.busy_since(before));
+        if let (Some(now), Some(before)) = (&last.disks, &first.disks) {
+            usage.disk = busiest(now, before).map(|disk| DiskTraffic {
+                rates: rates(disk.bytes_read, disk.bytes_written, span),
+                write_time: disk.write_time.checked_div(disk.writes.try_into().unwrap_or(u32::MAX)),
+            });
+        }
+    }
+
+    fn read_totals(&mut self) -> HostUsage {
+        let pressure = |resource: &str| {
+            let text = self.read_kernel_file(&format!("pressure/{resource}"));
+            Some(f64::from(parse_pressure_record(text.lines().next()?).ok()?.avg10) / 100.0)
+        };
+        let mut usage = HostUsage {
+            blind_spot: self.blind_spot(),
+            core_count: self.samples.back().and_then(|sample| sample.cpu).map_or(0, |cpu| cpu.core_count),
+            pressure: Pressure { io: pressure("io"), cpu: pressure("cpu"), memory: pressure("memory") },
+            ..HostUsage::default()
+        };
+        if let Ok(memory) = Meminfo::from_read(self.read_kernel_file("meminfo").as_bytes()) {
+            usage.memory_total = Bytes(memory.mem_total);
+            usage.memory_available = Bytes(memory.mem_available.unwrap_or(memory.mem_free));
+            let swap_used = Bytes(memory.swap_total.saturating_sub(memory.swap_free));
+            usage.swap_used = (memory.swap_total > 0).then_some(swap_used);
+        }
+        if let Some((log, messages)) = &mut self.kernel {
+            messages.extend(log.read_problems());
+            messages.drain(..messages.len().saturating_sub(MAX_KERNEL_MESSAGES));
+            usage.kernel_messages = Some(messages.iter().cloned().collect());
+        }
+        usage
+    }
+
+    fn blind_spot(&self) -> Option<&'static str> {
+        let is_counted = |process: &ProcessSample| {
+            process.has_disk_counters
+                || process.group.as_ref().is_some_and(|g| self.group_bytes.contains_key(g))
+        };
+        if !rustix::process::geteuid().is_root() && !self.processes.values().all(is_counted) {
+            Some("the disk I/O of other users is missing: run etcdtop as root")
+        } else if !self.processes.values().any(|process| process.is_kernel) {
+            Some("/proc hides some processes, as it does in a container")
+        } else if !self.processes.values().all(is_counted) {
+            Some("the disk I/O of some processes is missing: it needs CAP_SYS_PTRACE")
+        } else {
+            None
+        }
+    }
+}
+
+/// k3s has etcd in its own process, and most of what that process uses is not for etcd.
+fn is_member(pid: u32, process: &ProcessSample, members: &[u32]) -> bool {
+    members.contains(&pid) && process.name == "etcd"
+}
+
+fn is_essential(process: &ProcessSample, name: &ConsumerName) -> bool {
+    let is_system_pod = matches!(name, ConsumerName::Pod(pod) if pod.raw().starts_with("kube-system/"));
+    is_system_pod
+        || process.is_kernel
+        || process.name == "etcd"
+        || ESSENTIAL_PROGRAMS.iter().any(|start| process.name.starts_with(start))
+}
+
+const fn idle_consumer(name: ConsumerName) -> Consumer {
+    Consumer {
+        name,
+        pid: None,
+        is_essential: false,
+        disk: None,
+        is_per_disk: false,
+        cores: None,
+        cpu_limit: None,
+        memory: Bytes(0),
+        memory_limit: None,
+    }
+}
+
+fn rates(bytes_read: u64, bytes_written: u64, span: Duration) -> DiskRates {
+    let rate = |bytes| Bytes::from_f64(Bytes(bytes).as_f64() / span.as_secs_f64());
+    DiskRates { reads: rate(bytes_read), writes: rate(bytes_written) }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,297 @@
+//! What the services, pods and processes of this host use, and what else only its kernel knows.
+
+use std::fmt;
+use std::time::Duration;
+
+use itertools::Itertools;
+use jiff::Timestamp;
+
+use super::{MemberHost, cores};
+use crate::model::text::printable;
+use crate::model::{Bytes, UntrustedText};
+
+/// Below this rate, a program does not slow down even a small cloud volume.
+const MIN_DISK_RATE: Bytes = Bytes(1 << 20);
+/// Above this share of busy time, programs wait for a CPU.
+const BUSY_CPUS: f64 = 0.8;
+/// Below this share of available memory, the kernel drops the pages of the db.
+const LOW_MEMORY: f64 = 0.15;
+/// A consumer of CPU or memory stands out from this share of the host on.
+const LARGE_SHARE: f64 = 0.2;
+
+/// Something that the programs of a host share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
+pub enum Resource {
+    #[strum(to_string = "disk")]
+    Disk,
+    #[strum(to_string = "CPU")]
+    Cpu,
+    #[strum(to_string = "memory")]
+    Memory,
+    #[strum(to_string = "disk space")]
+    Space,
+}
+
+/// The name of a group of processes. It never contains a command line, which can have secrets.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum ConsumerName {
+    /// `NAMESPACE/NAME`, or the start of its UID.
+    Pod(UntrustedText),
+    /// Its name, or the start of its id.
+    Container(UntrustedText),
+    /// A systemd unit, with `.service`.
+    Service(UntrustedText),
+    /// All processes with this name that belong to none of the above.
+    Process(UntrustedText),
+    /// The process with this id, and the rest of its service, pod or container.
+    Etcd(u32),
+    /// The threads of the kernel.
+    Kernel,
+    /// This process.
+    Etcdtop,
+}
+
+/// Bytes per second.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DiskRates {
+    pub reads: Bytes,
+    pub writes: Bytes,
+}
+
+impl DiskRates {
+    pub const fn total(self) -> Bytes {
+        Bytes(self.reads.0.saturating_add(self.writes.0))
+    }
+}
+
+/// A service, pod, container or program, and what it uses. Rates are the average of the last 30 s or less.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Consumer {
+    pub name: ConsumerName,
+    /// `None` if several of its processes are active, or none is left.
+    pub pid: Option<u32>,
+    /// Whether it has an etcd, a part of a control plane, or something that these need.
+    pub is_essential: bool,
+    /// `None` until the second reading, and without permission.
+    pub disk: Option<DiskRates>,
+    /// Whether `disk` counts only the disks of etcd. The kernel tells disks apart only for a cgroup v2 with
+    /// the `io` controller.
+    pub is_per_disk: bool,
+    /// `None` until the second reading.
+    pub cores: Option<f64>,
+    /// In cores.
+    pub cpu_limit: Option<f64>,
+    /// Anonymous memory. The kernel can drop the page cache, so that does not count.
+    pub memory: Bytes,
+    pub memory_limit: Option<Bytes>,
+}
+
+impl fmt::Display for Consumer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (&self.name, self.pid) {
+            (ConsumerName::Pod(name), _) => write!(f, "pod {name}"),
+            (ConsumerName::Container(name), _) => write!(f, "container {name}"),
+            (ConsumerName::Service(name), _) => write!(f, "{name}"),
+            (ConsumerName::Process(name), Some(pid)) => write!(f, "{name} (pid {pid})"),
+            (ConsumerName::Process(name), None) => write!(f, "program {name}"),
+            (ConsumerName::Etcd(pid), _) => write!(f, "etcd (pid {pid})"),
+            (ConsumerName::Kernel, _) => f.write_str("the kernel"),
+            (ConsumerName::Etcdtop, _) => f.write_str("this etcdtop"),
+        }
+    }
+}
+
+impl Consumer {
+    /// Returns its name. The etcd of `host` is only `etcd`.
+    pub fn label(&self, host: Option<&MemberHost>) -> String {
+        match host {
+            Some(host) if self.name == ConsumerName::Etcd(host.pid) => "etcd".into(),
+            _ => self.to_string(),
+        }
+    }
+
+    /// Returns bytes per second, cores or bytes. Of disk space, it is the rate of writes.
+    pub fn amount(&self, resource: Resource) -> Option<f64> {
+        match resource {
+            Resource::Disk => Some(self.disk?.total().as_f64()),
+            Resource::Space => Some(self.disk?.writes.as_f64()),
+            Resource::Cpu => self.cores,
+            Resource::Memory => Some(self.memory.as_f64()),
+        }
+    }
+
+    /// Returns [`Self::amount`] with its unit.
+    pub fn format_amount(&self, resource: Resource) -> Option<String> {
+        let amount = self.amount(resource)?;
+        Some(match resource {
+            Resource::Disk | Resource::Space => format!("{}/s", Bytes::from_f64(amount)),
+            Resource::Cpu => cores(amount),
+            Resource::Memory => self.memory.to_string(),
+        })
+    }
+}
+
+/// The requests of all programs to the disks of etcd.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskTraffic {
+    pub rates: DiskRates,
+    /// The mean time of a write, as `w_await` of iostat. `None` without writes.
+    pub write_time: Option<Duration>,
+}
+
+/// The shares of the last 10 s in which a task has waited for a resource (`some avg10` in `/proc/pressure`).
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Pressure {
+    pub io: Option<f64>,
+    pub cpu: Option<f64>,
+    pub memory: Option<f64>,
+}
+
+/// A message of the kernel about an OOM kill, an I/O error or a blocked task.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+pub struct KernelMessage {
+    pub at: Timestamp,
+    pub text: UntrustedText,
+}
+
+impl KernelMessage {
+    /// Returns the text without the sizes that follow an OOM kill. It is safe to print.
+    pub fn summary(&self) -> String {
+        printable(self.text.raw().split(" total-vm:").next().unwrap_or_default()).into_owned()
+    }
+}
+
+/// One reading of all processes of this host.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct HostUsage {
+    pub consumers: Vec<Consumer>,
+    /// What the consumers lack, and why.
+    pub blind_spot: Option<&'static str>,
+    /// `None` until the second reading, and if etcd's file system has no block device.
+    pub disk: Option<DiskTraffic>,
+    pub core_count: u32,
+    /// Share of the time in which the CPUs were busy. `None` until the second reading.
+    pub cpu_busy: Option<f64>,
+    pub memory_total: Bytes,
+    pub memory_available: Bytes,
+    /// `None` if the host has no swap.
+    pub swap_used: Option<Bytes>,
+    pub pressure: Pressure,
+    /// The newest is last. `None` if this user may not read them.
+    pub kernel_messages: Option<Vec<KernelMessage>>,
+}
+
+impl HostUsage {
+    /// Returns the consumers with a known amount, the largest first.
+    pub fn ranked(&self, resource: Resource) -> Vec<&Consumer> {
+        let known = self.consumers.iter().filter_map(|c| Some((c.amount(resource)?, c)));
+        known.sorted_by(|a, b| b.0.total_cmp(&a.0)).map(|(_, consumer)| consumer).collect()
+    }
+
+    /// Returns the largest consumer that uses anything. Our own work is not load.
+    pub fn top(&self, resource: Resource) -> Option<&Consumer> {
+        let mut ranked = self.ranked(resource).into_iter();
+        ranked.find(|c| c.name != ConsumerName::Etcdtop && c.amount(resource) > Some(0.0))
+    }
+
+    /// Returns the consumer with the etcd process that has this id. Inside k3s, etcd has none.
+    pub fn of_etcd(&self, pid: u32) -> Option<&Consumer> {
+        self.consumers.iter().find(|consumer| consumer.name == ConsumerName::Etcd(pid))
+    }
+
+    /// Returns the consumer that takes so much of a resource that an etcd can suffer. It is never an etcd.
+    pub fn culprit(&self, resource: Resource) -> Option<&Consumer> {
+        let (of_etcd, mut others): (Vec<_>, Vec<_>) =
+            self.ranked(resource).into_iter().partition(|c| matches!(c.name, ConsumerName::Etcd(_)));
+        let own = of_etcd.iter().filter_map(|c| c.amount(resource)).sum();
+        others.retain(|c| c.name != ConsumerName::Etcdtop);
+        others.into_iter().find(|consumer| self.stands_out(consumer, resource, own))
+    }
+
+    fn stands_out(&self, consumer: &Consumer, resource: Resource, of_etcd: f64) -> bool {
+        let Some(amount) = consumer.amount(resource) else { return false };
+        match resource {
+            Resource::Disk | Resource::Space => {
+                let on_disk = match self.disk {
+                    // Its bytes can go to another disk. Then the disks of etcd do not have them.
+                    Some(disk) if !consumer.is_per_disk => amount.min(disk.rates.total().as_f64() - of_etcd),
+                    _ => amount,
+                };
+                on_disk >= MIN_DISK_RATE.as_f64().max(2.0 * of_etcd).max(amount / 10.0)
+            }
+            Resource::Cpu => {
+                self.cpu_busy >= Some(BUSY_CPUS)
+                    && amount >= of_etcd.max(LARGE_SHARE * f64::from(self.core_count))
+            }
+            Resource::Memory => {
+                self.memory_available.share_of(self.memory_total) <= LOW_MEMORY
+                    && consumer.memory.share_of(self.memory_total) >= LARGE_SHARE
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::host_usage;
+
+    const MIB: u64 = 1 << 20;
+
+    fn culprit(resource: Resource, change: impl FnOnce(&mut HostUsage)) -> Option<String> {
+        let mut usage = host_usage();
+        change(&mut usage);
+        usage.culprit(resource).map(ToString::to_string)
+    }
+
+    fn writes(bytes: u64) -> DiskRates {
+        DiskRates { reads: Bytes(0), writes: Bytes(bytes) }
+    }
+
+    #[test]
+    fn writer_stands_out_only_if_its_bytes_can_be_on_the_disk_of_etcd() {
+        for (rate, is_per_disk, on_disk, is_named) in [
+            (7 * MIB, true, Some(8 * MIB), true),
+            (7 * MIB, false, Some(8 * MIB), true),
+            (7 * MIB, false, None, true),
+            (7 * MIB, false, Some(MIB / 2), false),
+            (500 * MIB, false, Some(3 * MIB), false),
+            (MIB / 2, true, Some(MIB), false),
+        ] {
+            let named = culprit(Resource::Disk, |usage| {
+                usage.consumers[1].disk = Some(writes(rate));
+                usage.consumers[1].is_per_disk = is_per_disk;
+                usage.disk = on_disk.map(|bytes| DiskTraffic { rates: writes(bytes), write_time: None });
+            });
+            assert_eq!(named.as_deref(), is_named.then_some("pod logging/loki-0"), "{rate} of {on_disk:?}");
+        }
+    }
+
+    #[test]
+    fn etcd_and_etcdtop_are_never_the_culprit() {
+        for name in [ConsumerName::Etcd(7), ConsumerName::Etcdtop] {
+            let named = culprit(Resource::Disk, |usage| {
+                usage.consumers[1].disk = Some(writes(90 * MIB));
+                usage.consumers[1].name = name;
+            });
+            assert_eq!(named, None);
+        }
+    }
+
+    #[test]
+    fn large_consumer_stands_out_only_if_the_host_is_short() {
+        for (resource, is_short) in
+            [Resource::Cpu, Resource::Memory].into_iter().cartesian_product([false, true])
+        {
+            let named = culprit(resource, |usage| {
+                usage.consumers[1].cores = Some(2.0);
+                usage.consumers[1].memory = Bytes(3_000 * MIB);
+                if is_short {
+                    usage.cpu_busy = Some(0.97);
+                    usage.memory_available = Bytes(300 * MIB);
+                }
+            });
+            assert_eq!(named.as_deref(), is_short.then_some("pod logging/loki-0"), "{resource}");
+        }
+    }
+}
