@@ -12,7 +12,7 @@ pub use crate::host::log::messages::{classify, classify_exit};
 use crate::lab::view::{ActionChoice, CoachEvent, CoachView, ScenarioState, WatcherView};
 use crate::model::cluster::fleet::{ClusterSummary, ContextRow};
 use crate::model::cluster::hashes::{HashCheck, MemberHash};
-use crate::model::host::usage::{Consumer, ConsumerName, DiskRates, HostUsage, Pressure};
+use crate::model::host::usage::{Consumer, ConsumerName, DiskRates, DiskTraffic, HostUsage, Pressure};
 use crate::model::host::{CpuWait, DataDisk, Disk, HostMemory, MemberHost, StorageFlags};
 use crate::model::metrics::Histogram;
 use crate::model::{
@@ -611,12 +611,15 @@ pub(crate) fn host_usage() -> HostUsage {
         disk: Some(DiskRates { reads: Bytes(0), writes: Bytes(kib_written << 10) }),
         is_per_disk: true,
         cores: Some(cores),
+        written: None,
         cpu_limit: (index == 1).then_some(1.0),
         memory: Bytes(mib << 20),
         memory_limit: (index == 1).then_some(Bytes(2 << 30)),
     });
     HostUsage {
         consumers: consumers.collect(),
+        span: Duration::from_secs(30),
+        disk: Some(DiskTraffic { rates: DiskRates::default(), write_time: None }),
         core_count: 4,
         cpu_busy: Some(0.31),
         memory_total: Bytes(8 << 30),

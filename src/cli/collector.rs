@@ -37,6 +37,7 @@ pub struct Collector {
     /// Why the files of this host were not read.
     host_failure: Option<&'static str>,
     client_task: Option<JoinSet<()>>,
+    is_usage_wanted: bool,
     usage_task: Option<JoinSet<()>>,
 }
 
@@ -54,6 +55,7 @@ impl Collector {
             running: None,
             host_failure: None,
             client_task: None,
+            is_usage_wanted: false,
             usage_task: None,
         })
     }
@@ -73,6 +75,10 @@ impl Collector {
             let sources = self.complete(Sources::default());
             self.diagnoser.follow(&self.view, &sources);
             self.follow_clients();
+            // On a slow host, the member is found only now.
+            if self.is_usage_wanted && self.usage_task.is_none() {
+                self.read_usage(Duration::ZERO).await;
+            }
         }
     }
 
@@ -90,6 +96,7 @@ impl Collector {
 
     /// Reads all processes of this host from now on, if it has a member. Waits at most `limit` for the first reading.
     pub async fn read_usage(&mut self, limit: Duration) {
+        self.is_usage_wanted = true;
         if self.view.members.iter().any(|m| self.view.is_local(m)) {
             let poll = self.poll.handle();
             self.usage_task.get_or_insert_with(|| poll.follow_usage());
@@ -102,6 +109,7 @@ impl Collector {
         if self.diagnose(Sources::default()).findings.iter().any(Finding::needs_usage) {
             self.read_usage(HOST_TIMEOUT).await;
         } else {
+            self.is_usage_wanted = false;
             self.usage_task = None;
         }
     }

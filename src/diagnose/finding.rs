@@ -140,8 +140,8 @@ pub enum Pane {
     Signals,
     /// The clients, in the order that puts the cause on top.
     Clients(ClientOrder),
-    /// The consumers of a resource of this host.
-    Host(Resource),
+    /// The consumers of this host.
+    Host,
     Log,
     Keys,
     Snapshots,
@@ -162,6 +162,8 @@ pub struct Culprit {
     pub name: String,
     /// What it does. The timeline and recordings have this sentence, and no other consumer.
     pub line: Sentence,
+    /// `None` if the user must not stop it.
+    pub step: Option<NextStep>,
 }
 
 /// A problem that a rule found. All texts are safe to print.
@@ -200,9 +202,12 @@ pub struct Finding {
     /// The evidence that is always printed: what the host has, or that the cause is unknown and what is
     /// unusual.
     pub observations: Vec<Sentence>,
-    /// The top client, key range or consumer. They are not in `statement`, because plans and recordings can
+    /// The top client and key range of a load. They are not in `statement`, because plans and recordings can
     /// quote that.
     pub top_load: Vec<String>,
+    /// The resource of its host that it is about.
+    pub resource: Option<Resource>,
+    /// It stays until the finding is forgotten, also while its program pauses.
     pub culprit: Option<Culprit>,
     /// All members that it is about. `key.member` has at most one.
     pub members: Vec<MemberKey>,
@@ -247,6 +252,7 @@ impl Finding {
             members: member.map(MemberKey::Id).into_iter().collect(),
             observations: Vec::new(),
             top_load: Vec::new(),
+            resource: None,
             culprit: None,
             peers: Vec::new(),
             merged: Vec::new(),
@@ -389,7 +395,8 @@ impl Finding {
     }
 
     fn with_top_load(&self, line: Sentence) -> Sentence {
-        self.top_load.iter().fold(line, |line, top| line.with_detail("; ", top))
+        let consumer = self.culprit.as_ref().map(|culprit| format!("top consumer: {}", culprit.name));
+        self.top_load.iter().chain(&consumer).fold(line, |line, top| line.with_detail("; ", top))
     }
 
     /// Adds a line to [`Self::evidence`].
@@ -418,7 +425,7 @@ impl Finding {
 
     /// Returns whether the other programs of this host can be its cause.
     pub const fn needs_usage(&self) -> bool {
-        matches!(self.pane, Pane::Host(_))
+        matches!(self.pane, Pane::Host)
     }
 
     /// Returns whether it belongs to the Keys screen.

@@ -16,7 +16,7 @@ pub(super) use self::outage::fold_ended_outages;
 pub(super) fn combine(input: &Evidence<'_>, found: Vec<Finding>) -> Vec<Finding> {
     let mut findings = merge(input.view, found);
     for finding in &mut findings {
-        culprit::add_culprit(input.view, finding);
+        culprit::add_culprit(input, finding);
     }
     observations::add_observations(input, &mut findings);
     for finding in &mut findings {

@@ -30,8 +30,8 @@ const HARMFUL_DELAY: Duration = Duration::from_secs(1);
 /// Within [`HARMFUL_SPAN`]. One large read in each minute is not enough.
 const MIN_HARMFUL_PERIODS: usize = 4;
 const MAX_STOP_TIME: Duration = Duration::from_secs(60);
-/// Requests time out during one such delay of the disk.
-const STALL: Duration = Duration::from_secs(5);
+/// During one such delay of the disk, a leader loses its leadership, and short leases expire.
+const STALL: Duration = Duration::from_secs(3);
 
 const MAX_GROUPS: usize = 5;
 

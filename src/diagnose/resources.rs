@@ -8,33 +8,22 @@ use serde::Serialize;
 pub use self::load::{MemberLoad, member_load};
 use super::finding::{Finding, Layer, MemberKey};
 use super::readings::{Aggregate, Reading};
-use super::signals::{all_signals, names};
+use super::signals::names;
 use crate::model::host::usage::{Consumer, HostUsage, Resource};
 use crate::model::host::{MemberHost, cores};
-use crate::model::log::Cause;
-use crate::model::units::percent;
+use crate::model::units::{percent, quantity};
 use crate::model::{ClusterEvidence, MemberView, Severity};
-
-/// Returns the resource of a host that a finding is about. Of merged findings, the cause comes first.
-pub fn resource_of(finding: &Finding) -> Option<Resource> {
-    finding.parts().iter().find_map(|part| match part.cause {
-        Some(Cause::SlowDisk) => Some(Resource::Disk),
-        Some(Cause::DiskFull) => Some(Resource::Space),
-        Some(Cause::OutOfMemory) => Some(Resource::Memory),
-        Some(Cause::LateHeartbeats | Cause::Stalled) => Some(Resource::Cpu),
-        _ => {
-            let (name, _) = part.signal.as_ref()?;
-            all_signals().find(|signal| signal.name == *name)?.resource
-        }
-    })
-}
 
 /// Returns the severity of the worst finding above a note that a member has about a resource.
 pub fn severity_of(findings: &[Finding], m: &MemberView, resource: Resource) -> Option<Severity> {
-    problems_of(findings, m).filter(|f| resource_of(f) == Some(resource)).map(|f| f.severity).max()
+    problems_of(findings, m).filter(|f| f.resource == Some(resource)).map(|f| f.severity).max()
 }
 
-fn problems_of<'a>(findings: &'a [Finding], m: &MemberView) -> impl Iterator<Item = &'a Finding> + use<'a> {
+/// Returns the findings above a note that are about a member.
+pub fn problems_of<'a>(
+    findings: &'a [Finding],
+    m: &MemberView,
+) -> impl Iterator<Item = &'a Finding> + use<'a> {
     let key = MemberKey::of(m);
     findings.iter().filter(move |f| f.is_problem() && f.members.contains(&key))
 }
@@ -59,8 +48,8 @@ pub struct MemberResources {
     pub member: String,
     /// Whether the member is on this host. Other members have only the values of `/metrics`.
     pub is_local: bool,
-    /// What the consumers lack, and why.
-    pub blind_spot: Option<&'static str>,
+    /// What the top consumers lack, and why.
+    pub blind_spot: Option<String>,
     pub disk: ResourceRow,
     pub cpu: ResourceRow,
     pub memory: ResourceRow,
@@ -96,7 +85,7 @@ impl MemberResources {
         Self {
             member: m.label(),
             is_local: evidence.is_local(m),
-            blind_spot: sources.usage.and_then(|usage| usage.blind_spot),
+            blind_spot: blind_spot(evidence, m),
             disk: sources.row(
                 Resource::Disk,
                 sources.disk(),
@@ -112,6 +101,18 @@ impl MemberResources {
             },
         }
     }
+}
+
+fn blind_spot(evidence: &ClusterEvidence, m: &MemberView) -> Option<String> {
+    Some(match evidence.usage_beside(m) {
+        Some(usage) if usage.span.is_zero() => "the consumers of disk and CPU need a longer --for".into(),
+        Some(usage) => usage.blind_spot?.into(),
+        None if evidence.is_local(m) => "the processes of this host were not read".into(),
+        None if evidence.can_host_tell_more(m) => {
+            format!("for the top consumers, run etcdtop on the host of {}", m.label())
+        }
+        None => format!("etcdtop cannot inspect the host of {}", m.label()),
+    })
 }
 
 /// What is known about one member.
@@ -157,14 +158,18 @@ impl MemberSources<'_> {
     }
 
     fn cpu(&self, m: &MemberView) -> Vec<Option<String>> {
-        let own = self.now(names::CPU).map(|used| format!("etcd {used}"));
-        let Some(usage) = self.usage else {
-            let max_cores = m.metrics.as_ref().and_then(|metrics| metrics.max_cores);
-            return vec![own.map(|own| max_cores.iter().fold(own, |own, max| format!("{own} of {max}")))];
-        };
-        let limit = self.host.and_then(|host| host.cpu_limit.ok()?);
-        let busy = usage.cpu_busy.map(|busy| format!("host {} of {}", percent(busy), usage.core_count));
-        vec![own, limit.map(|limit| format!("limit {}", cores(limit))).or(busy)]
+        let used = self.signals.iter().find(|r| r.signal.name == names::CPU).and_then(|r| r.now);
+        // GOMAXPROCS is the number of cores that etcd can use.
+        let count =
+            self.usage.map(|usage| usage.core_count.into()).or(m.metrics.as_ref().and_then(|s| s.max_cores));
+        let own = used.map(|used| match count {
+            Some(count) => format!("etcd {:.2} of {}", used.number, quantity(count, "core")),
+            None => format!("etcd {}", cores(used.number)),
+        });
+        let limit = self.host.and_then(|host| host.cpu_limit.ok()?).map(|limit| format!("limit {limit:.2}"));
+        let busy =
+            self.usage.and_then(|usage| usage.cpu_busy).map(|busy| format!("host {} busy", percent(busy)));
+        vec![own, limit.or(busy)]
     }
 
     fn memory(&self) -> Vec<Option<String>> {

@@ -11,7 +11,7 @@ use jiff::{SignedDuration, Timestamp};
 use self::absence::{AbsenceReason, explain_absence};
 use super::evidence::Evidence;
 use super::finding::life::{Episode, Life, LifeStage};
-use super::finding::{Finding, Onset, RuleId};
+use super::finding::{Culprit, Finding, Onset, RuleId};
 use crate::advice::next_step::{Action, NextStep};
 use crate::model::Severity;
 use crate::model::metrics::RECENT;
@@ -32,6 +32,7 @@ struct TrackedProblem {
     /// The finding at its peak.
     worst: Finding,
     top_load: Vec<String>,
+    culprit: Option<Culprit>,
     /// Whether another problem, or planned work, keeps its rule from finding it.
     is_hidden: bool,
     /// Whether a rule has found it in the newest view.
@@ -45,6 +46,7 @@ impl TrackedProblem {
             worst: finding.clone(),
             latest: finding,
             top_load: Vec::new(),
+            culprit: None,
             is_hidden: false,
             is_found: true,
         }
@@ -111,7 +113,7 @@ impl TrackedProblem {
         let life = self.life.clone();
         let since = life.extent().map(|extent| extent.from);
         if life.is_lasting() {
-            let mut finding = Finding { life, ..self.latest.clone() };
+            let mut finding = Finding { life, culprit: self.culprit.clone(), ..self.latest.clone() };
             // A state can be much older than the first view.
             if finding.has_own_times() {
                 finding.since = since;
@@ -126,6 +128,7 @@ impl TrackedProblem {
             life,
             since,
             top_load: self.top_load.clone(),
+            culprit: self.culprit.clone(),
             evidence: Vec::new(),
             observations: Vec::new(),
             ..self.worst.clone()
@@ -297,6 +300,15 @@ impl FindingTracker {
                 && (is_high || problem.top_load.is_empty())
             {
                 problem.top_load.clone_from(&finding.top_load);
+            }
+        }
+    }
+
+    /// Keeps the culprit of each finding, for its pauses and for the time after its end.
+    pub(super) fn keep_culprits(&mut self, findings: &[Finding]) {
+        for problem in self.problems.iter_mut().filter(|problem| problem.is_found) {
+            if let Some(finding) = findings.iter().find(|f| f.key == problem.latest.key) {
+                problem.culprit.clone_from(&finding.culprit);
             }
         }
     }

@@ -1,63 +1,89 @@
 //! Names the program behind a finding about disk, CPU or memory, or says where the user can find it.
 
 use crate::advice::next_step::{Action, NextStep};
-use crate::diagnose::finding::life::LifeStage;
-use crate::diagnose::finding::{Culprit, Finding, Pane};
-use crate::diagnose::resources::resource_of;
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::{Culprit, Finding, MemberKey, Pane};
+use crate::diagnose::signals::{all_signals, names};
+use crate::model::host::cores;
 use crate::model::host::usage::{Consumer, HostUsage, Resource};
-use crate::model::host::{DataDisk, cores};
+use crate::model::log::Cause;
+use crate::model::units::age;
 use crate::model::{ClusterEvidence, MemberView, Sentence, sentence};
 
 /// From this share of throttled periods on, etcd waits for its own limit, and not for other programs.
 const MIN_THROTTLED: f64 = 0.25;
+/// etcd's default heartbeat interval, in seconds. A longer fsync makes a heartbeat late.
+const HEARTBEAT: f64 = 0.1;
 
-pub(super) fn add_culprit(evidence: &ClusterEvidence, finding: &mut Finding) {
-    let Some(resource) = resource_of(finding) else { return };
-    if finding.life.stage == LifeStage::Ended {
-        return;
+pub(super) fn add_culprit(input: &Evidence<'_>, finding: &mut Finding) {
+    let view = input.view;
+    let mut members = finding.rows(view);
+    // An outage has all members that do not serve, and only some of them stall.
+    if finding.is_unavailability() && members.len() > 1 {
+        members.retain(|m| input.stall_of(m).is_some());
     }
-    let members = finding.rows(evidence);
-    let Some(m) = members.iter().find(|m| evidence.is_local(m)) else {
-        return advise_on_other_host(evidence, finding, resource, members.first().copied());
+    let proven = resource_of(finding);
+    let Some(resource) = proven.or_else(|| suspect_of_delays(input, finding, members.first()?)) else {
+        return;
     };
-    finding.pane = Pane::Host(resource);
+    finding.resource = proven;
+    let (local, remote): (Vec<_>, Vec<_>) = members.into_iter().partition(|m| view.is_local(m));
+    if local.is_empty() || !remote.is_empty() {
+        advise_on_other_host(view, finding, resource, remote.first().copied());
+    }
+    let Some(m) = local.first() else { return };
+    finding.pane = Pane::Host;
     if resource == Resource::Space {
-        finding.observations.extend(evidence.data_disk(m).and_then(describe_space));
+        return add_space(view, finding, m);
     }
-    if resource == Resource::Cpu && is_throttled(evidence, m) {
+    if resource == Resource::Cpu && is_throttled(view, m) {
         return;
     }
-    let Some(usage) = evidence.usage_beside(m) else {
-        if is_contended(resource) && finding.next.action().is_none() {
-            let look =
-                NextStep::with_action(format!("see the top consumers of the {resource}"), Action::ShowHost);
-            finding.next.insert_after_actions(look);
+    let usage = view.usage_beside(m);
+    let found = usage.filter(|_| finding.life.is_lasting()).and_then(|usage| find(view, usage, resource, m));
+    match (found, &finding.culprit, usage) {
+        (Some(culprit), ..) => {
+            finding.observations.insert(0, culprit.line.clone());
+            finding.culprit = Some(culprit);
         }
-        return;
-    };
-    let own = evidence.known_host(m).and_then(|host| usage.of_etcd(host.pid));
-    match usage.culprit(resource) {
-        Some(consumer) => {
-            let mut line = describe(usage, consumer, resource, m);
-            if let Some(amount) = own.and_then(|own| own.format_amount(resource)) {
-                line.push(format!("; etcd {amount}"));
-            }
-            finding.observations.insert(0, line.clone());
-            finding.top_load = vec![format!("top consumer: {consumer}")];
-            finding.culprit = Some(Culprit { name: consumer.to_string(), line });
-            if !consumer.is_essential {
-                finding.next.insert_after_actions(format!("stop or limit {consumer}").into());
-            }
+        (None, Some(earlier), _) => finding.observations.insert(0, sentence!("earlier: {}", &earlier.line)),
+        (None, None, Some(usage)) => finding.observations.extend(describe_absence(view, usage, resource, m)),
+        (None, None, None) if resource != Resource::Memory && finding.next.action().is_none() => {
+            let look = format!("see the top consumers of the {resource}");
+            finding.next.insert_after_actions(NextStep::with_action(look, Action::ShowHost));
         }
-        // Rates need a second reading.
-        None if usage.ranked(resource).is_empty() => {}
-        None => finding.observations.push(describe_absence(usage, resource, m)),
+        (None, None, None) => {}
+    }
+    if let Some(culprit) = &finding.culprit {
+        finding.resource = Some(resource);
+        if let Some(step) = culprit.step.clone() {
+            let step = if remote.is_empty() { step } else { step.on(sentence!("the host of {}", *m)) };
+            finding.next.insert_after_actions(step);
+        }
     }
 }
 
-/// The findings about memory and space have their steps without a look at other programs.
-const fn is_contended(resource: Resource) -> bool {
-    matches!(resource, Resource::Disk | Resource::Cpu)
+/// Only the cause counts. The findings that it explains can be about anything.
+fn resource_of(finding: &Finding) -> Option<Resource> {
+    match finding.cause {
+        Some(Cause::SlowDisk) => Some(Resource::Disk),
+        Some(Cause::DiskFull) => Some(Resource::Space),
+        Some(Cause::OutOfMemory) => Some(Resource::Memory),
+        _ => {
+            let (name, _) = finding.signal.as_ref()?;
+            all_signals().find(|signal| signal.name == *name)?.resource
+        }
+    }
+}
+
+/// A member handles Raft messages late if it waits for its disk or for a CPU.
+fn suspect_of_delays(input: &Evidence<'_>, finding: &Finding, m: &MemberView) -> Option<Resource> {
+    if !matches!(finding.cause, Some(Cause::LateHeartbeats | Cause::Stalled)) {
+        return None;
+    }
+    let mut own = input.signals.iter().filter(|r| r.member == MemberKey::of(m));
+    let has_slow_fsync = own.any(|r| r.signal.name == names::FSYNC && r.number() >= HEARTBEAT);
+    Some(if has_slow_fsync { Resource::Disk } else { Resource::Cpu })
 }
 
 fn is_throttled(evidence: &ClusterEvidence, m: &MemberView) -> bool {
@@ -66,20 +92,51 @@ fn is_throttled(evidence: &ClusterEvidence, m: &MemberView) -> bool {
 
 /// A finding about a log file has no member.
 fn advise_on_other_host(
-    evidence: &ClusterEvidence,
+    view: &ClusterEvidence,
     finding: &mut Finding,
     resource: Resource,
     m: Option<&MemberView>,
 ) {
-    if !is_contended(resource) || !evidence.installation().row().can_inspect_host {
-        return;
-    }
     let host = match m {
-        Some(m) => sentence!("the host of {}", m),
-        None => "its host".into(),
+        _ if !matches!(resource, Resource::Disk | Resource::Cpu) => return,
+        Some(m) if view.can_host_tell_more(m) => sentence!("the host of {}", m),
+        None if view.installation().row().can_inspect_host => "its host".into(),
+        _ => return,
     };
     let look = NextStep::shell(format!("find the top consumers of the {resource}"), "etcdtop diagnose");
     finding.next.insert_after_actions(look.on(host));
+}
+
+/// The kernel does not say to which file system of a disk a program writes, so no writer is blamed.
+fn add_space(view: &ClusterEvidence, finding: &mut Finding, m: &MemberView) {
+    if let Some(disk) = view.data_disk(m)
+        && let Some(contents) = disk.describe_contents()
+    {
+        finding.observations.push(format!("on the file system of {}: {contents}", disk.directory).into());
+    }
+    if let Some(usage) = view.usage_beside(m)
+        && let Some(writer) = usage.culprit(Resource::Space)
+    {
+        finding.observations.push(describe(usage, writer, Resource::Space, m));
+    }
+}
+
+fn find(view: &ClusterEvidence, usage: &HostUsage, resource: Resource, m: &MemberView) -> Option<Culprit> {
+    let consumer = usage.culprit(resource)?;
+    let mut line = describe(usage, consumer, resource, m);
+    let own = view.known_host(m).and_then(|host| usage.of_etcd(host.pid)?.format_amount(resource));
+    if let Some(amount) = own {
+        line.push(format!("; etcd {amount}"));
+    }
+    let stop = NextStep::from(format!("stop or limit {consumer}"));
+    let step = match resource {
+        _ if consumer.is_essential => None,
+        Resource::Disk if usage.disk.is_none() && !consumer.is_per_disk => {
+            Some(stop.only_if("if it uses the disk of etcd"))
+        }
+        _ => Some(stop),
+    };
+    Some(Culprit { name: consumer.to_string(), line, step })
 }
 
 fn describe(usage: &HostUsage, consumer: &Consumer, resource: Resource, m: &MemberView) -> Sentence {
@@ -100,18 +157,32 @@ fn describe(usage: &HostUsage, consumer: &Consumer, resource: Resource, m: &Memb
     sentence!("{consumer} {amount} on the host of {}", m)
 }
 
-fn describe_absence(usage: &HostUsage, resource: Resource, m: &MemberView) -> Sentence {
-    let line = match resource {
-        Resource::Disk => sentence!("no other consumer stands out on the disk of {}", m),
-        Resource::Space => sentence!("no other writer stands out on the disk of {} now", m),
-        _ => sentence!("no other consumer of {resource} stands out on the host of {}", m),
-    };
-    match usage.blind_spot {
-        Some(reason) => line.with(format!(" ({reason})")),
-        None => line,
+/// Returns nothing before the second reading. A job can pause for longer than a command looks.
+fn describe_absence(
+    view: &ClusterEvidence,
+    usage: &HostUsage,
+    resource: Resource,
+    m: &MemberView,
+) -> Vec<Sentence> {
+    if usage.span.is_zero() {
+        return Vec::new();
     }
-}
-
-fn describe_space(disk: &DataDisk) -> Option<Sentence> {
-    Some(format!("on the file system of {}: {}", disk.directory, disk.describe_contents()?).into())
+    let time = age(usage.span);
+    let mut lines = vec![match usage.blind_spot {
+        Some(reason) => {
+            sentence!("no other consumer of the {resource} stood out in the last {time} ({reason})")
+        }
+        None => sentence!("no other consumer of the {resource} stood out in the last {time}"),
+    }];
+    if resource == Resource::Disk
+        && let Some(pid) = view.known_host(m).map(|host| host.pid)
+        && let Some((writer, written)) = usage.heavy_earlier_writer(pid)
+    {
+        let time = age(written.age);
+        lines.push(sentence!(
+            "but {writer} has written {} (all disks) since its start {time} ago",
+            written.bytes.to_string()
+        ));
+    }
+    lines
 }

@@ -1,12 +1,13 @@
 //! Findings about disk, CPU and memory name the program behind them, and only that of this host.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::log::{group, log};
 use crate::advice::next_step::{Action, Means};
 use crate::diagnose::resources::MemberResources;
 use crate::diagnose::{Diagnoser, Finding, FindingChange, Pane, Sources};
-use crate::model::host::usage::{HostUsage, Resource};
+use crate::model::host::usage::{BytesWritten, HostUsage, Resource};
 use crate::model::log::Cause;
 use crate::model::{Bytes, ClusterEvidence};
 use crate::testing::{cluster_without_findings, host_usage, with_host};
@@ -38,10 +39,7 @@ fn culprit(finding: &Finding) -> Option<&str> {
 #[test]
 fn writer_is_named_and_only_a_workload_is_to_be_stopped() {
     let plain = worst(&slow_disk(2, Some(host_usage())));
-    assert_eq!(
-        (culprit(&plain), plain.pane, plain.observations.len()),
-        (None, Pane::Host(Resource::Disk), 1)
-    );
+    assert_eq!((culprit(&plain), plain.pane, plain.observations.len()), (None, Pane::Host, 1));
 
     let of_pod = worst(&slow_disk(2, Some(with_writer(1))));
     assert_eq!(culprit(&of_pod), Some(POD));
@@ -85,6 +83,27 @@ fn culprit_that_is_found_later_is_reported_once() {
 }
 
 #[test]
+fn culprit_stays_while_its_job_pauses() {
+    let mut diagnoser = Diagnoser::default();
+    let first = diagnoser.follow(&slow_disk(2, Some(with_writer(1))), &Sources::default()).findings.remove(0);
+    let later = diagnoser.follow(&slow_disk(2, Some(host_usage())), &Sources::default()).findings.remove(0);
+    assert_eq!((culprit(&later), &later.next), (Some(POD), &first.next));
+}
+
+#[test]
+fn job_that_pauses_during_a_command_is_named_by_its_total() {
+    for (mib, is_named) in [(96, true), (8, false)] {
+        let mut usage = host_usage();
+        let written = |mib: u64| Some(BytesWritten { bytes: Bytes(mib << 20), age: Duration::from_secs(60) });
+        usage.consumers[0].written = written(6);
+        usage.consumers[1].written = written(mib);
+        let finding = worst(&slow_disk(2, Some(usage)));
+        assert_eq!(finding.observations.iter().any(|line| line.to_string().contains(POD)), is_named);
+        assert_eq!(culprit(&finding), None);
+    }
+}
+
+#[test]
 fn busy_program_explains_a_wait_for_the_cpu_but_not_a_limit() {
     for (throttled, expected) in [(None, Some(POD)), (Some(0.9), None)] {
         let mut evidence = with_host(cluster_without_findings(3), 0, |host| {
@@ -96,6 +115,6 @@ fn busy_program_explains_a_wait_for_the_cpu_but_not_a_limit() {
         usage.consumers[1].cores = Some(3.1);
         evidence.host_usage = Some(Arc::new(Ok(usage)));
         let finding = worst(&evidence);
-        assert_eq!((culprit(&finding), finding.pane), (expected, Pane::Host(Resource::Cpu)));
+        assert_eq!((culprit(&finding), finding.resource), (expected, Some(Resource::Cpu)));
     }
 }

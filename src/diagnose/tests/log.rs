@@ -67,7 +67,7 @@ fn lasting_lines_warn_and_a_hiccup_or_old_lines_do_not() {
         cases.map(|times| severity(disk(times), &[])),
         [Some(Warning), Some(Warning), Some(Note), None, None]
     );
-    assert_eq!(severity(group(Cause::SlowDisk, &[5], 7_000), &[]), Some(Warning));
+    assert_eq!(severity(group(Cause::SlowDisk, &[5], 4_400), &[]), Some(Warning));
     assert_eq!(severity(group(Cause::SlowRequests, GOES_ON, 150), &[]), None);
     let defragmentation = [(50, LogEvent::DefragmentationStarted), (6, LogEvent::DefragmentationEnded)];
     assert_eq!(severity(disk(GOES_ON), &defragmentation), None);

@@ -49,6 +49,12 @@ pub(super) fn own_limits(cgroups: &str, root: &Path) -> (Option<f64>, Option<Byt
     (cores, own("memory").and_then(|group| own_memory_limit(&group)))
 }
 
+/// Returns the anonymous memory of a cgroup and of those below it.
+pub(super) fn anonymous_memory(cgroups: &str, root: &Path) -> Option<Bytes> {
+    let stat = read_text(directories(cgroups, root, "memory").ok()?.first()?.join("memory.stat"));
+    number_after(&stat, "anon ").or_else(|| number_after(&stat, "total_rss ")).map(Bytes)
+}
+
 /// Returns the bytes that a cgroup has read and written, on the one of `disks` where it has most.
 ///
 /// The result is `None` without the `io` controller of version 2. Version 1 counts no buffered write.

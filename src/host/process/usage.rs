@@ -12,7 +12,7 @@ use procfs_core::{FromRead, Meminfo, parse_pressure_record};
 
 use self::groups::ProcessGroup;
 use self::processes::{ProcessSample, ProcessTable, Work, read_processes};
-use super::cgroup::{CGROUP_ROOT, disk_bytes, own_limits};
+use super::cgroup::{CGROUP_ROOT, anonymous_memory, disk_bytes, own_limits};
 use super::cpu::CpuTicks;
 use super::disks::{DiskCounters, busiest, read_counters};
 use super::kernel_log::KernelLog;
@@ -20,18 +20,21 @@ use crate::host::files::{HostFiles, read_text};
 use crate::model::Bytes;
 use crate::model::host::Disk;
 use crate::model::host::usage::{
-    Consumer, ConsumerName, DiskRates, DiskTraffic, HostUsage, KernelMessage, Pressure,
+    BytesWritten, Consumer, ConsumerName, DiskRates, DiskTraffic, HostUsage, KernelMessage, Pressure,
 };
 use crate::model::metrics::NOW;
 
 /// A limit can change, and the kubelet creates the directory with the name of a pod after its cgroup.
 const MAX_DETAILS_AGE: Duration = Duration::from_secs(30);
 const MAX_KERNEL_MESSAGES: usize = 20;
-/// The starts of the names of programs that etcd or a control plane needs. The kernel cuts a name after 15 bytes.
-const ESSENTIAL_PROGRAMS: [&str; 12] = [
+/// The starts of the names of programs that etcd or a control plane needs, or that only start other programs.
+const ESSENTIAL_PROGRAMS: [&str; 17] = [
+    "atd",
     "containerd",
     "crio",
+    "cron",
     "dockerd",
+    "init",
     "k0s",
     "k3s",
     "kube-",
@@ -40,7 +43,9 @@ const ESSENTIAL_PROGRAMS: [&str; 12] = [
     "openshift-",
     "rke2",
     "sshd",
+    "sudo",
     "systemd",
+    "tmux",
 ];
 
 /// The work of a consumer, and the process that has done it. A cgroup has no process.
@@ -103,9 +108,9 @@ impl UsageReader {
         }
         let uptime = self.uptime();
         self.processes = read_processes(&self.host.path("/proc"), std::mem::take(&mut self.processes));
-        self.leave_own_group();
+        self.split_mixed_groups(members);
         self.read_details(members, uptime);
-        let (mut consumers, work) = self.split_work(members);
+        let (mut consumers, work) = self.split_work(members, uptime);
         let cpu = CpuTicks::parse(&self.read_kernel_file("stat"));
         self.samples.push_back(UsageSample {
             uptime,
@@ -138,11 +143,22 @@ impl UsageReader {
         Duration::try_from_secs_f64(seconds.unwrap_or(0.0)).unwrap_or_default()
     }
 
-    /// If etcdtop runs in a container, all that it sees can be in that one group. Names of programs say more.
-    fn leave_own_group(&mut self) {
-        let own = ProcessGroup::find(&self.read_kernel_file("self/cgroup"));
-        for process in self.processes.values_mut().filter(|process| process.group == own) {
-            process.group = None;
+    /// The names of programs say more if a group also has etcdtop, as a container can, or etcd, as k0s has.
+    fn split_mixed_groups(&mut self, members: &[u32]) {
+        let mut mixed = Vec::from_iter(ProcessGroup::find(&self.read_kernel_file("self/cgroup")));
+        for group in members
+            .iter()
+            .filter_map(|pid| self.processes.get(pid).filter(|p| p.name == "etcd")?.group.as_ref())
+        {
+            let own =
+                self.processes.values().filter(|p| p.group.as_ref() == Some(group) && p.name != "pause");
+            if own.count() > 1 {
+                mixed.push(group.clone());
+            }
+        }
+        self.details.retain(|group, _| !mixed.contains(group));
+        for process in self.processes.values_mut() {
+            process.group.take_if(|group| mixed.contains(group));
         }
     }
 
@@ -168,38 +184,69 @@ impl UsageReader {
     }
 
     /// Returns the consumers that have a process now, without rates, and all work since the last reading.
-    fn split_work(&mut self, members: &[u32]) -> (BTreeMap<ConsumerName, Consumer>, Vec<WorkItem>) {
-        let mut consumers = BTreeMap::new();
+    fn split_work(
+        &mut self,
+        members: &[u32],
+        uptime: Duration,
+    ) -> (BTreeMap<ConsumerName, Consumer>, Vec<WorkItem>) {
         let mut work = self.read_group_bytes();
-        for (&pid, process) in &self.processes {
-            let details = process.group.as_ref().and_then(|group| self.details.get(group));
-            let name = match details {
-                _ if is_member(pid, process, members) => ConsumerName::Etcd(pid),
-                Some(details) => details.name.clone(),
-                None if process.is_kernel => ConsumerName::Kernel,
-                None if pid == std::process::id() => ConsumerName::Etcdtop,
-                None => ConsumerName::Process(process.name.as_str().into()),
-            };
-            let consumer = consumers.entry(name.clone()).or_insert_with(|| idle_consumer(name.clone()));
-            if is_essential(process, &name) {
-                self.essential.insert(name.clone());
+        let mut consumers = BTreeMap::new();
+        for (name, own) in
+            self.processes.iter().into_group_map_by(|(pid, process)| self.name_of(**pid, process, members))
+        {
+            let consumer = self.describe(name.clone(), &own, uptime);
+            for (pid, process) in own {
+                let ticks = process.increase.ticks;
+                let increase =
+                    if consumer.is_per_disk { Work { ticks, ..Work::default() } } else { process.increase };
+                if increase != Work::default() {
+                    work.push((name.clone(), Some(*pid), increase));
+                }
+                if is_essential(process, &name) {
+                    self.essential.insert(name.clone());
+                }
             }
-            consumer.is_per_disk = process.group.as_ref().is_some_and(|g| self.group_bytes.contains_key(g));
-            consumer.memory.0 += process.memory;
-            consumer.cpu_limit = details.and_then(|details| details.cpu_limit);
-            consumer.memory_limit = details.and_then(|details| details.memory_limit);
-            if consumer.is_per_disk || process.has_disk_counters {
-                consumer.disk = Some(DiskRates::default());
-            }
-            let mut increase = process.increase;
-            if consumer.is_per_disk {
-                increase = Work { ticks: increase.ticks, ..Work::default() };
-            }
-            if increase != Work::default() {
-                work.push((name, Some(pid), increase));
-            }
+            consumers.insert(name, consumer);
         }
         (consumers, work)
+    }
+
+    fn name_of(&self, pid: u32, process: &ProcessSample, members: &[u32]) -> ConsumerName {
+        match process.group.as_ref().and_then(|group| self.details.get(group)) {
+            _ if is_member(pid, process, members) => ConsumerName::Etcd(pid),
+            Some(details) => details.name.clone(),
+            None if process.is_kernel => ConsumerName::Kernel,
+            None if pid == std::process::id() => ConsumerName::Etcdtop,
+            None => ConsumerName::Process(process.name.as_str().into()),
+        }
+    }
+
+    /// Returns a consumer without its rates.
+    fn describe(&self, name: ConsumerName, own: &[(&u32, &ProcessSample)], uptime: Duration) -> Consumer {
+        let mut processes = own.iter().map(|(_, process)| process);
+        let group = processes.clone().find_map(|process| process.group.as_ref());
+        let details = group.and_then(|group| self.details.get(group));
+        let is_per_disk = group.is_some_and(|group| self.group_bytes.contains_key(group));
+        let memory = match group {
+            // Processes that were forked share their memory.
+            Some(group) if own.len() > 1 => anonymous_memory(&group.cgroups, &self.cgroup_root()),
+            _ => None,
+        };
+        let written = processes.clone().map(|process| BytesWritten {
+            bytes: Bytes(process.bytes_written()),
+            age: uptime.saturating_sub(process.start_time()),
+        });
+        Consumer {
+            pid: own.iter().map(|(pid, _)| **pid).exactly_one().ok(),
+            written: written.max_by_key(|written| written.bytes),
+            memory: memory.unwrap_or_else(|| Bytes(processes.clone().map(|process| process.memory).sum())),
+            disk: (is_per_disk || processes.any(|process| process.has_disk_counters))
+                .then(DiskRates::default),
+            is_per_disk,
+            cpu_limit: details.and_then(|details| details.cpu_limit),
+            memory_limit: details.and_then(|details| details.memory_limit),
+            ..idle_consumer(name)
+        }
     }
 
     /// Returns the bytes since the last reading, of each group whose cgroup tells the disks apart.
@@ -213,8 +260,15 @@ impl UsageReader {
             };
             let total = Work { ticks: 0, bytes_read, bytes_written };
             self.group_bytes.insert(group.clone(), total);
-            if let Some(before) = before.get(group).filter(|before| **before != total) {
-                work.push((details.name.clone(), None, total.since(*before)));
+            // A job that has started since the last reading has a new cgroup.
+            let is_new = || self.processes.values().all(|p| p.is_new || p.group.as_ref() != Some(group));
+            let increase = match before.get(group) {
+                Some(before) => total.since(*before),
+                None if is_new() => total,
+                None => continue,
+            };
+            if increase != Work::default() {
+                work.push((details.name.clone(), None, increase));
             }
         }
         work
@@ -224,6 +278,7 @@ impl UsageReader {
     fn add_rates(&self, consumers: &mut BTreeMap<ConsumerName, Consumer>, usage: &mut HostUsage) {
         let (Some(first), Some(last)) = (self.samples.front(), self.samples.back()) else { return };
         let span = last.uptime.saturating_sub(first.uptime);
+        usage.span = span;
         if span.is_zero() {
             for consumer in consumers.values_mut() {
                 consumer.disk = None;
@@ -246,8 +301,9 @@ impl UsageReader {
             }
             consumer.cores = Some(Duration::from_millis(sum.ticks.saturating_mul(10)).div_duration_f64(span));
             consumer.disk = consumer.disk.and(Some(rates(sum.bytes_read, sum.bytes_written, span)));
-            let active = own.iter().filter_map(|(_, pid, _)| *pid).all_equal_value();
-            consumer.pid = active.ok().filter(|pid| self.processes.contains_key(pid));
+            if let Ok(active) = own.iter().filter_map(|(_, pid, _)| *pid).all_equal_value() {
+                consumer.pid = self.processes.contains_key(&active).then_some(active);
+            }
         }
         usage.cpu_busy = last.cpu.zip(first.cpu).map(|(now, before)| now.busy_since(before));
         if let (Some(now), Some(before)) = (&last.disks, &first.disks) {
@@ -306,7 +362,8 @@ fn is_member(pid: u32, process: &ProcessSample, members: &[u32]) -> bool {
 }
 
 fn is_essential(process: &ProcessSample, name: &ConsumerName) -> bool {
-    let is_system_pod = matches!(name, ConsumerName::Pod(pod) if pod.raw().starts_with("kube-system/"));
+    // A pod whose name is unknown can be in that namespace too.
+    let is_system_pod = matches!(name, ConsumerName::Pod(pod) if pod.raw().starts_with("kube-system/") || !pod.raw().contains('/'));
     is_system_pod
         || process.is_kernel
         || process.name == "etcd"
@@ -321,6 +378,7 @@ const fn idle_consumer(name: ConsumerName) -> Consumer {
         disk: None,
         is_per_disk: false,
         cores: None,
+        written: None,
         cpu_limit: None,
         memory: Bytes(0),
         memory_limit: None,

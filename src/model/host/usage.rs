@@ -12,6 +12,8 @@ use crate::model::{Bytes, UntrustedText};
 
 /// Below this rate, a program does not slow down even a small cloud volume.
 const MIN_DISK_RATE: Bytes = Bytes(1 << 20);
+/// Programs write less than this when they start.
+const MIN_EARLIER_BYTES: Bytes = Bytes(30 << 20);
 /// Above this share of busy time, programs wait for a CPU.
 const BUSY_CPUS: f64 = 0.8;
 /// Below this share of available memory, the kernel drops the pages of the db.
@@ -64,13 +66,27 @@ impl DiskRates {
     }
 }
 
+/// What a process and its children have written to all disks since its start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BytesWritten {
+    pub bytes: Bytes,
+    pub age: Duration,
+}
+
+impl BytesWritten {
+    /// In bytes per second.
+    fn rate(self) -> f64 {
+        self.bytes.as_f64() / self.age.as_secs_f64().max(1.0)
+    }
+}
+
 /// A service, pod, container or program, and what it uses. Rates are the average of the last 30 s or less.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Consumer {
     pub name: ConsumerName,
     /// `None` if several of its processes are active, or none is left.
     pub pid: Option<u32>,
-    /// Whether it has an etcd, a part of a control plane, or something that these need.
+    /// Whether the user must not stop it: it has an etcd, a part of a control plane, or something that these need.
     pub is_essential: bool,
     /// `None` until the second reading, and without permission.
     pub disk: Option<DiskRates>,
@@ -79,6 +95,8 @@ pub struct Consumer {
     pub is_per_disk: bool,
     /// `None` until the second reading.
     pub cores: Option<f64>,
+    /// Of its process that has written most.
+    pub written: Option<BytesWritten>,
     /// In cores.
     pub cpu_limit: Option<f64>,
     /// Anonymous memory. The kernel can drop the page cache, so that does not count.
@@ -108,6 +126,10 @@ impl Consumer {
             Some(host) if self.name == ConsumerName::Etcd(host.pid) => "etcd".into(),
             _ => self.to_string(),
         }
+    }
+
+    const fn can_be_culprit(&self) -> bool {
+        !matches!(self.name, ConsumerName::Etcd(_) | ConsumerName::Etcdtop)
     }
 
     /// Returns bytes per second, cores or bytes. Of disk space, it is the rate of writes.
@@ -155,9 +177,14 @@ pub struct KernelMessage {
 }
 
 impl KernelMessage {
-    /// Returns the text without the sizes that follow an OOM kill. It is safe to print.
+    /// Returns its text, or a shorter one for an OOM kill. It is safe to print.
     pub fn summary(&self) -> String {
-        printable(self.text.raw().split(" total-vm:").next().unwrap_or_default()).into_owned()
+        let kill = self.text.raw().split_once(": Killed process ").and_then(|(reason, process)| {
+            let (pid, name) = process.split_once(") total-vm:")?.0.split_once(" (")?;
+            let place = if reason.contains("cgroup") { "at a memory limit" } else { "for lack of memory" };
+            Some(format!("{name} (pid {pid}) OOM-killed {place}"))
+        });
+        printable(kill.as_deref().unwrap_or(self.text.raw())).into_owned()
     }
 }
 
@@ -165,6 +192,8 @@ impl KernelMessage {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HostUsage {
     pub consumers: Vec<Consumer>,
+    /// The time that the rates cover. It is zero after the first reading.
+    pub span: Duration,
     /// What the consumers lack, and why.
     pub blind_spot: Option<&'static str>,
     /// `None` until the second reading, and if etcd's file system has no block device.
@@ -201,23 +230,37 @@ impl HostUsage {
 
     /// Returns the consumer that takes so much of a resource that an etcd can suffer. It is never an etcd.
     pub fn culprit(&self, resource: Resource) -> Option<&Consumer> {
-        let (of_etcd, mut others): (Vec<_>, Vec<_>) =
-            self.ranked(resource).into_iter().partition(|c| matches!(c.name, ConsumerName::Etcd(_)));
-        let own = of_etcd.iter().filter_map(|c| c.amount(resource)).sum();
-        others.retain(|c| c.name != ConsumerName::Etcdtop);
-        others.into_iter().find(|consumer| self.stands_out(consumer, resource, own))
+        let of_etcd = self.consumers.iter().filter(|c| matches!(c.name, ConsumerName::Etcd(_)));
+        let own = of_etcd.filter_map(|c| c.amount(resource)).sum();
+        self.ranked(resource).into_iter().find(|c| c.can_be_culprit() && self.stands_out(c, resource, own))
+    }
+
+    /// Returns the consumer that has written far more than an etcd, on average since their starts.
+    pub fn heavy_earlier_writer(&self, etcd_pid: u32) -> Option<(&Consumer, BytesWritten)> {
+        let least = MIN_DISK_RATE.as_f64() / 2.0;
+        let least = least.max(2.0 * self.of_etcd(etcd_pid)?.written?.rate());
+        let others = self.consumers.iter().filter(|consumer| consumer.can_be_culprit());
+        let writers = others.filter_map(|consumer| Some((consumer, consumer.written?)));
+        let heavy =
+            writers.filter(|(_, written)| written.rate() >= least && written.bytes >= MIN_EARLIER_BYTES);
+        heavy.max_by(|a, b| a.1.rate().total_cmp(&b.1.rate()))
+    }
+
+    /// Returns the traffic of etcd's disks that neither etcd nor a consumer with counters per disk explains.
+    fn unexplained_disk_rate(&self) -> Option<f64> {
+        let known =
+            self.consumers.iter().filter(|c| c.is_per_disk || matches!(c.name, ConsumerName::Etcd(_)));
+        Some(self.disk?.rates.total().as_f64() - known.filter_map(|c| c.amount(Resource::Disk)).sum::<f64>())
     }
 
     fn stands_out(&self, consumer: &Consumer, resource: Resource, of_etcd: f64) -> bool {
         let Some(amount) = consumer.amount(resource) else { return false };
         match resource {
             Resource::Disk | Resource::Space => {
-                let on_disk = match self.disk {
-                    // Its bytes can go to another disk. Then the disks of etcd do not have them.
-                    Some(disk) if !consumer.is_per_disk => amount.min(disk.rates.total().as_f64() - of_etcd),
-                    _ => amount,
-                };
-                on_disk >= MIN_DISK_RATE.as_f64().max(2.0 * of_etcd).max(amount / 10.0)
+                // Bytes that go to another disk are missing in the traffic of etcd's disks.
+                let can_be_on_disk = consumer.is_per_disk
+                    || self.unexplained_disk_rate().is_none_or(|rest| rest >= amount / 2.0);
+                can_be_on_disk && amount >= MIN_DISK_RATE.as_f64().max(2.0 * of_etcd)
             }
             Resource::Cpu => {
                 self.cpu_busy >= Some(BUSY_CPUS)
@@ -255,7 +298,7 @@ mod tests {
             (7 * MIB, false, Some(8 * MIB), true),
             (7 * MIB, false, None, true),
             (7 * MIB, false, Some(MIB / 2), false),
-            (500 * MIB, false, Some(3 * MIB), false),
+            (30 * MIB, false, Some(7 * MIB), false),
             (MIB / 2, true, Some(MIB), false),
         ] {
             let named = culprit(Resource::Disk, |usage| {

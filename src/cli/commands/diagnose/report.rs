@@ -196,7 +196,7 @@ impl<'k> DiagnosisReport<'k> {
 
     pub(super) fn format(&self, explain: bool) -> String {
         self.format_problems(explain)
-            + &self.format_resources()
+            + &self.format_resources(explain)
             + &self.format_evidence(explain)
             + &self.format_footer()
     }
@@ -214,9 +214,14 @@ impl<'k> DiagnosisReport<'k> {
         MemberResources::new(&self.view, &self.signals, &self.findings, m)
     }
 
-    fn format_resources(&self) -> String {
+    /// The messages of the kernel can be about any program, so a cluster without a problem does not need them.
+    fn format_resources(&self, explain: bool) -> String {
         let members = shown_members(&self.view, &self.findings).into_iter();
-        members.map(|m| format_resources(&self.resources_of(m))).collect()
+        let mut out: String = members.map(|m| format_resources(&self.resources_of(m))).collect();
+        if explain || self.findings.iter().any(Finding::is_problem) {
+            out += &format_kernel_messages(&self.view);
+        }
+        out
     }
 
     fn format_evidence(&self, explain: bool) -> String {
@@ -224,13 +229,12 @@ impl<'k> DiagnosisReport<'k> {
             + &self.format_this_host(None, explain)
             + &format_signals(&self.view, &self.signals, false)
             + &format_recent(&self.recent, explain)
-            + &format_kernel_messages(&self.view)
     }
 
     /// Returns what has changed since `first`, which is on the screen already. The last line has the verdict.
     pub(super) fn format_changes(&self, first: &Self, duration: Duration, explain: bool) -> String {
         let mut new = self.findings.clone();
-        new.retain(|f| !first.findings.iter().any(|old| is_same(old, f) && has_same_cause(old, f)));
+        new.retain(|f| !first.findings.iter().any(|old| is_same(old, f) && has_same_advice(old, f)));
         // The first answer has already pointed to the last resort.
         if !explain
             && self.verdict.kind == VerdictKind::QuorumLost
@@ -244,7 +248,7 @@ impl<'k> DiagnosisReport<'k> {
             out += &paragraph("", sentence!("no longer: {}", old.line()));
         }
         out += &format_findings(&self.view, &new, self.keys, explain);
-        out += &self.format_resources();
+        out += &self.format_resources(explain);
         out += &client_access::format(&self.client_access);
         out += &self.format_this_host(ThisHost::find(&first.view).as_ref(), explain);
         if new.iter().any(|f| f.kind == FindingKind::Signal) {
@@ -297,8 +301,9 @@ impl<'k> DiagnosisReport<'k> {
     }
 }
 
-fn has_same_cause(a: &Finding, b: &Finding) -> bool {
-    a.next == b.next && a.culprit.is_some() == b.culprit.is_some()
+/// The consumers of a host need a second reading, so the first answer lacks them.
+fn has_same_advice(a: &Finding, b: &Finding) -> bool {
+    a.next == b.next && (!b.needs_usage() || a.observations.len() == b.observations.len())
 }
 
 fn is_same(a: &Finding, b: &Finding) -> bool {

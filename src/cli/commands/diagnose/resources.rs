@@ -51,12 +51,10 @@ pub(super) fn format_resources(resources: &MemberResources) -> String {
             None => paragraph("", start),
         };
     }
-    let remark = match resources.blind_spot {
-        _ if !resources.is_local => format!("for the top consumers, run etcdtop on the host of {member}"),
-        Some(reason) => reason.into(),
-        None => return out,
-    };
-    out + &paragraph(&" ".repeat(LABEL_WIDTH + 1), format!("({remark})"))
+    if let Some(reason) = &resources.blind_spot {
+        out += &paragraph(&" ".repeat(LABEL_WIDTH + 1), format!("({reason})"));
+    }
+    out
 }
 
 /// Returns the messages of the last hour, the newest last.

@@ -244,7 +244,7 @@ fn open_pane(state: &mut State, finding: &Finding) {
     match finding.pane {
         Pane::Explanation => explain(state),
         Pane::MemberDetails => open_member(state),
-        Pane::Host(_) => show(state, Screen::Host),
+        Pane::Host => show(state, Screen::Host),
         Pane::Snapshots => show(state, Screen::Snapshots),
         Pane::Sizes(_) => show(state, Screen::Internals),
         Pane::Keys => {

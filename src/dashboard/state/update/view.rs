@@ -90,7 +90,9 @@ pub(super) fn on_view(state: &mut State, mut evidence: Arc<ClusterEvidence>) {
             FindingChange::Found => events.push(finding_event(&evidence, &f.key, f.severity, f.line())),
             _ => {}
         }
-        if let Some(culprit) = f.culprit {
+        if let Some(culprit) = f.culprit
+            && change != FindingChange::Over
+        {
             events.push(finding_event(&evidence, &f.key, Severity::Note, culprit.line));
         }
     }

@@ -17,12 +17,12 @@ use crate::dashboard::ui::text::lines::{StyledLine, bold, join_fitting, muted, s
 use crate::dashboard::ui::text::values::value;
 use crate::dashboard::ui::widgets::bar::gauge;
 use crate::dashboard::ui::widgets::grid::{MEDIUM, beside, is_compact, spacing};
-use crate::diagnose::resources::{resource_of, severity_of};
+use crate::diagnose::resources::severity_of;
 use crate::diagnose::signals::names;
 use crate::diagnose::{MemberKey, Unit};
-use crate::model::MemberView;
 use crate::model::host::usage::{HostUsage, KernelMessage, Resource};
 use crate::model::units::{latency, percent, quantity};
+use crate::model::{Bytes, MemberView};
 
 /// The other screens read the host at this interval.
 const MAX_VALUE_AGE: Duration = Duration::from_secs(35);
@@ -51,7 +51,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
         other_host::draw(state, panes, rows[3], surface, m);
     }
     if let Some(finding) = worst_problem(state).filter(|f| f.members.contains(&MemberKey::of(m)))
-        && let Some(resource) = resource_of(finding)
+        && let Some(resource) = finding.resource
     {
         let pane = match panes.iter().find(|(other, _)| *other == resource) {
             Some((_, [chart, _])) => *chart,
@@ -114,11 +114,13 @@ fn draw_space(state: &State, area: Rect, surface: &mut Surface, m: &MemberView) 
         };
         return surface.lines(inner, wrap(muted(format!("contents unknown: {reason}")), inner.width));
     };
-    let used = disk.size.saturating_sub(disk.free).share_of(disk.size);
+    // As in df, the blocks that are reserved for root do not count.
+    let size = Bytes(disk.used.0.saturating_add(disk.free.0));
+    let used = disk.used.share_of(size);
     let severity = severity_of(&state.shown.findings, m, Resource::Space);
     let style = severity.map_or(NEUTRAL, |severity| Mark::from(severity).color());
     let inner = surface.pane(area, title("Space", format!("{} free", disk.free)), disk.directory.to_string());
-    let share = spans![gauge(used, GAUGE_WIDTH, style), format!(" {} of {}", percent(used), disk.size)];
+    let share = spans![gauge(used, GAUGE_WIDTH, style), format!(" {} of {size}", percent(used))];
     let details = [
         disk.file_system.as_ref().map(ToString::to_string),
         disk.inode_use.map(|share| format!("{} of the inodes", percent(share))),

@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 use std::ops::AddAssign;
 use std::path::Path;
+use std::time::Duration;
 
 use procfs_core::FromRead;
 use procfs_core::process::{Stat, StatFlags};
@@ -45,6 +46,8 @@ pub(super) struct ProcessSample {
     pub name: String,
     pub group: Option<ProcessGroup>,
     pub is_kernel: bool,
+    /// Whether the previous reading has not had it.
+    pub is_new: bool,
     /// Whether this user may read its disk counters.
     pub has_disk_counters: bool,
     /// Anonymous memory in bytes.
@@ -105,6 +108,16 @@ fn read_disk_counters(directory: &Path) -> Option<Work> {
 }
 
 impl ProcessSample {
+    /// Returns the time from the boot to its start.
+    pub const fn start_time(&self) -> Duration {
+        Duration::from_millis(self.start_ticks.saturating_mul(10))
+    }
+
+    /// Returns the bytes since its start, with those of its children that have exited.
+    pub const fn bytes_written(&self) -> u64 {
+        self.counted.bytes_written
+    }
+
     fn new(directory: &Path, stat: Stat, disk: Option<Work>, before: Option<Self>) -> Self {
         let own_ticks = stat.utime.saturating_add(stat.stime);
         // The children of systemd belong to other services.
@@ -114,6 +127,7 @@ impl ProcessSample {
             let of_children = stat.cutime.unsigned_abs().saturating_add(stat.cstime.unsigned_abs());
             Work { ticks: own_ticks.saturating_add(of_children), ..disk.unwrap_or_default() }
         };
+        let is_new = before.is_none();
         let mut counted = before.as_ref().map(|old| old.counted).unwrap_or_default();
         let increase = total.since(counted);
         counted += increase;
@@ -131,6 +145,7 @@ impl ProcessSample {
         Self {
             group,
             is_kernel: is_kernel(&stat),
+            is_new,
             // A process that exits hides its counters also from root.
             has_disk_counters: disk.is_some() || stat.rss == 0,
             memory,

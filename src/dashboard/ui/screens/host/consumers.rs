@@ -12,7 +12,7 @@ use crate::dashboard::ui::text::lines::{StyledLine, marked, muted, spans, styled
 use crate::dashboard::ui::text::names::{member_style, name};
 use crate::dashboard::ui::widgets::bar::two_part_bar;
 use crate::dashboard::ui::widgets::table::{Column, TablePane};
-use crate::diagnose::resources::severity_of;
+use crate::diagnose::resources::problems_of;
 use crate::model::host::usage::{Consumer, ConsumerName, HostUsage, Resource};
 use crate::model::units::percent;
 use crate::model::{Bytes, MemberView};
@@ -78,7 +78,9 @@ fn choose_rows<'a>(
     {
         ranked.swap(room - 1, position);
     }
-    let culprit = usage.culprit(resource).zip(severity_of(&state.shown.findings, m, resource));
+    let blaming =
+        problems_of(&state.shown.findings, m).find(|f| f.resource == Some(resource) && f.culprit.is_some());
+    let culprit = usage.culprit(resource).zip(blaming.map(|finding| finding.severity));
     let rows = ranked.into_iter().take(room).map(|consumer| {
         let member = view.members.iter().find(|other| {
             view.known_host(other).is_some_and(|host| consumer.name == ConsumerName::Etcd(host.pid))

@@ -64,6 +64,9 @@ fn advice(state: &State, m: &MemberView) -> StyledLine {
     if let Some(Err(reason)) = view.of(m).host.as_deref() {
         return format!("Unknown: {reason}.").into();
     }
+    if !view.can_host_tell_more(m) {
+        return spans!["Unknown: etcdtop cannot inspect the host of ", member, "."];
+    }
     let local = view.members.iter().find(|other| view.is_local(other)).map(|local| {
         spans![
             " This host has ",
