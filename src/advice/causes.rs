@@ -75,6 +75,9 @@ pub struct CauseRow {
     #[serde(rename = "text")]
     template: String,
     pub remedy: Remedy,
+    /// A finding shows their values and files, and those of the flags in its steps.
+    #[serde(default)]
+    pub settings: Vec<String>,
     pub kind: CauseKind,
     /// The highest severity of a finding.
     pub severity: Severity,
@@ -113,7 +116,7 @@ pub enum CauseStep {
     Etcdtop { text: String, etcdtop: String },
 }
 
-pub(crate) fn join_steps(steps: &[CauseStep]) -> NextStep {
+fn join_steps(steps: &[CauseStep]) -> NextStep {
     let steps = steps.iter().map(|step| match step {
         CauseStep::Advice(text) => NextStep::from(with_flags(text)),
         CauseStep::Shell { host: None, text, shell } => NextStep::shell(text, shell),

@@ -9,7 +9,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::evidence::{Evidence, Sources};
 use super::finding::{Finding, FindingKey, worst_problem_of};
 use super::history::ClusterHistory;
-use super::incident::{combine, fold_ended_outages, merge};
+use super::incident::{combine, fold_ended_outages, merge, raise_saturation};
 use super::readings::{Reading, ReadingCache, read_signals};
 use super::rules::all_rules;
 use super::tracker::FindingTracker;
@@ -130,7 +130,9 @@ impl Diagnoser {
 }
 
 fn run_rules(input: &Evidence<'_>) -> Vec<Finding> {
-    all_rules().flat_map(|rule| rule.run(input)).collect()
+    let mut found = all_rules().flat_map(|rule| rule.run(input)).collect_vec();
+    raise_saturation(input, &mut found);
+    found
 }
 
 fn track(tracker: &mut FindingTracker, found: Vec<Finding>, input: &Evidence<'_>) -> Vec<Finding> {

@@ -7,8 +7,9 @@ use std::time::Duration;
 use itertools::Itertools;
 use serde::Serialize;
 
-use super::finding::MemberKey;
+use super::finding::{Finding, MemberKey};
 use super::readings::Reading;
+use super::signals::Signal;
 use crate::advice::copy_table::CopyRow;
 use crate::diagnose::history::ClusterHistory;
 use crate::model::cluster::hashes::HashCheck;
@@ -95,6 +96,12 @@ impl<'a> Evidence<'a> {
     pub fn current_sizes(&self) -> Option<&'a KeySizes> {
         const MAX_KEY_SIZES_AGE: Duration = Duration::from_secs(15 * 60);
         self.sources.key_sizes.filter(|sizes| time_between(sizes.at, self.view.at) <= MAX_KEY_SIZES_AGE)
+    }
+
+    /// Returns the signal that a finding reports.
+    pub fn signal_of(&self, finding: &Finding) -> Option<&'static Signal> {
+        let (name, _) = finding.signal.as_ref()?;
+        self.signals.iter().map(|reading| reading.signal).find(|signal| signal.name == *name)
     }
 
     /// Returns the first signal that explains why a member does not respond, or has no leader.

@@ -189,9 +189,11 @@ pub struct Finding {
     /// The evidence that is always printed: what the host has, or that the cause is unknown and what is
     /// unusual.
     pub observations: Vec<Sentence>,
-    /// The top client and key range of a load. They are not in `statement`, because plans and recordings can
-    /// quote that.
+    /// The top client and key range of a load, or a limit with its file. They are not in `statement`, because
+    /// plans and recordings can quote that.
     pub top_load: Vec<String>,
+    /// The settings whose values and files it shows, beside those of its rule, signal, cause and steps.
+    pub settings: Vec<String>,
     /// All members that it is about. `key.member` has at most one.
     pub members: Vec<MemberKey>,
     /// The other members that it complains about.
@@ -235,6 +237,7 @@ impl Finding {
             members: member.map(MemberKey::Id).into_iter().collect(),
             observations: Vec::new(),
             top_load: Vec::new(),
+            settings: Vec::new(),
             peers: Vec::new(),
             merged: Vec::new(),
             meaning,

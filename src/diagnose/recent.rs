@@ -13,6 +13,7 @@ use super::readings::Reading;
 use super::signals::{Measure, Subject, names};
 use crate::diagnose::history::ClusterHistory;
 use crate::model::host::files::FileRole;
+use crate::model::log::entry::EntryLevel;
 use crate::model::log::{Cause, LogEvent, LogReport, Tally};
 use crate::model::metrics::RECENT;
 use crate::model::units::{latency, time_between};
@@ -228,7 +229,7 @@ fn from_log(
             }
             (LogEvent::Started, Some(LogEvent::Started)) => "restarted after a SIGKILL or a crash",
             (LogEvent::Started, _) => "started",
-            (LogEvent::Failed, _) => "exited with an error",
+            (LogEvent::Failed, _) => &describe_exit(log, at),
             (LogEvent::LeaderLost | LogEvent::LeaderMoved, _) if is_near_start(evidence, None, at) => "",
             (LogEvent::LeaderLost, Some(LogEvent::Started) | None) if !is_near_move => "lost its leader",
             (LogEvent::LeaderMoved, _) => "took part in a leader transfer",
@@ -269,6 +270,14 @@ fn from_log(
         }
     }
     events
+}
+
+fn describe_exit(log: &LogReport, at: Timestamp) -> String {
+    let mut fatal = log.entries.iter().filter(|entry| entry.level == EntryLevel::Fatal);
+    match fatal.find(|entry| (entry.first_at..=entry.last_at).contains(&at)) {
+        Some(entry) => format!("exited with an error: {}", entry.text),
+        None => "exited with an error".into(),
+    }
 }
 
 /// etcd logs several lines for one lost connection. So from the returned time on, only its counter is used.

@@ -109,6 +109,7 @@ fn read_status(name: &str, pod: &Value, now: Timestamp) -> PodReport {
         node: text(&pod["spec"]["nodeName"]).into(),
         state: read_state(pod, status, now),
         restarts: status["restartCount"].as_u64().unwrap_or_default(),
+        memory_limit: main_container(pod)["resources"]["limits"]["memory"].as_str().map(short),
         last_exit: exit.map(|exit| ContainerExit {
             code: exit["exitCode"].as_i64().unwrap_or_default(),
             reason: short(text(&exit["reason"])),

@@ -77,6 +77,14 @@ pub struct LogError {
     pub quote: UntrustedText,
 }
 
+impl LogError {
+    /// Returns the words of the quote, which can be paths, addresses and flags. They are not safe to print.
+    pub(crate) fn words(&self) -> impl Iterator<Item = &str> {
+        let words = self.quote.raw().split([' ', '"', '\'', ',', ';', '(', ')', '=']);
+        words.map(|word| word.trim_end_matches([':', '.'])).unique()
+    }
+}
+
 /// A change in the state of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogEvent {

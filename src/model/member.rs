@@ -476,12 +476,9 @@ impl MemberView {
         }
     }
 
-    /// Returns the disk space for a defragmentation: a copy of what is in use, and a reserve for the next
-    /// segment of the log. A small copy needs a smaller reserve, because it takes only a moment and may be
-    /// the way to free a full disk.
-    pub(crate) fn space_to_defragment(&self) -> Option<Bytes> {
-        let in_use = self.status.as_ref()?.db_size_in_use?;
-        Some(Bytes(in_use.0.saturating_add(in_use.min(WAL_SEGMENT).0)))
+    pub(crate) fn space_to_defragment(&self) -> Option<DefragmentationSpace> {
+        let copy = self.status.as_ref()?.db_size_in_use?;
+        Some(DefragmentationSpace { copy, margin: copy.min(WAL_SEGMENT) })
     }
 
     #[cfg(test)]
@@ -565,6 +562,28 @@ fn to_nanos<S: Serializer>(d: &Option<Duration>, s: S) -> Result<S::Ok, S::Error
 
 fn from_nanos<'de, D: Deserializer<'de>>(d: D) -> Result<Option<Duration>, D::Error> {
     Ok(Option::<u64>::deserialize(d)?.map(Duration::from_nanos))
+}
+
+/// The free disk space that a defragmentation needs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DefragmentationSpace {
+    /// For the copy of the data in use.
+    copy: Bytes,
+    /// For the next segment of the WAL. A small copy has a smaller margin, because it takes only a moment and
+    /// may be the way to free a full disk.
+    margin: Bytes,
+}
+
+impl DefragmentationSpace {
+    pub(crate) const fn total(self) -> Bytes {
+        Bytes(self.copy.0.saturating_add(self.margin.0))
+    }
+}
+
+impl std::fmt::Display for DefragmentationSpace {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}, plus a margin of {}", self.copy, self.margin)
+    }
 }
 
 #[cfg(test)]

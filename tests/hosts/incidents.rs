@@ -10,7 +10,8 @@ mod recovery;
 mod settings;
 mod sides;
 mod signals;
-mod slow_cluster;
+pub mod slow_cluster;
+pub mod values;
 mod wrong_data;
 
 use serde_json::Value;
@@ -132,7 +133,7 @@ impl Diagnosis {
     }
 }
 
-fn run_on(hosts: &[Host], line: &str) {
+pub fn run_on(hosts: &[Host], line: &str) {
     for host in hosts {
         host.run(line);
     }
@@ -190,7 +191,7 @@ fn save_snapshot(host: &Host) -> String {
     format!("/var/backups/{}", saved["file"].as_str().unwrap())
 }
 
-fn put_keys(host: &Host, prefix: &str, count: u32) {
+pub fn put_keys(host: &Host, prefix: &str, count: u32) {
     host.run(&format!(
         "for i in $(seq {count}); do {}; done",
         etcdctl(host, &format!("put {prefix}$i value"))
@@ -198,7 +199,7 @@ fn put_keys(host: &Host, prefix: &str, count: u32) {
 }
 
 /// Checks on each member that the cluster has this many keys with the prefix `key`, and takes a write.
-fn expect_keys(hosts: &[Host], count: usize) {
+pub fn expect_keys(hosts: &[Host], count: usize) {
     wait_until_healthy(hosts);
     for host in hosts {
         host.run(&etcdctl(host, "put proof value"));
@@ -234,7 +235,7 @@ fn wait_for_dashboard(host: &Host, flags: &str, word: &str) {
 }
 
 /// The second exit shows that the log has the whole first start.
-fn wait_for_crash_loop(host: &Host) {
+pub fn wait_for_crash_loop(host: &Host) {
     let before = host.exit_count("etcd");
     wait_for("a crash loop", || {
         let exits = host.exit_count("etcd") - before;

@@ -1,5 +1,7 @@
 //! A member loses its data under real Docker, Podman and systemd, and as a plain process. The tests follow the printed steps.
 
+mod limits;
+
 use itertools::Itertools;
 
 use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};

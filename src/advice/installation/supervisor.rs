@@ -17,6 +17,9 @@ pub const UNIT_DIRECTORIES: [&str; 5] = [
     "/lib/systemd/system",
 ];
 
+/// `systemctl set-property` writes its drop-in files here. They hide those in [`UNIT_DIRECTORIES`].
+pub const CONTROL_DIRECTORIES: [&str; 2] = ["/etc/systemd/system.control", "/run/systemd/system.control"];
+
 /// Returns the places in which etcdtop searches for the member of a host.
 pub fn member_places() -> Vec<String> {
     let files: Vec<_> = InstallationKind::Systemd.layout().settings_files.iter().map(|file| file.1).collect();

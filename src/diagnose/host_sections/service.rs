@@ -17,7 +17,7 @@ pub(super) fn describe_service(evidence: &ClusterEvidence, m: &MemberView, zone:
     let mut rows = Vec::new();
     if let Some(etcd) = evidence.local_etcd_of(m) {
         let text = format!("{}: {}", name_service(etcd), describe_state(evidence, m, etcd, zone));
-        let details = describe_units(etcd).into_iter().chain(describe_proxy(etcd)).collect();
+        let details = describe_units(etcd).into_iter().collect();
         let subject = RowSubject::Service {
             is_responding: m.state.is_responding(),
             has_process: etcd.has_process,
@@ -92,14 +92,6 @@ fn find_clean_stop(etcd: &LocalEtcd) -> Option<Timestamp> {
     }
     let started_at = log.times_of(LogEvent::Started).next_back();
     log.times_of(LogEvent::Stopped).next_back().filter(|at| Some(*at) >= started_at)
-}
-
-fn describe_proxy(etcd: &LocalEtcd) -> Option<String> {
-    let names = &etcd.settings.files.proxy_variables;
-    let proxies = names.iter().filter(|name| **name != "NO_PROXY").join(" and ");
-    let rest =
-        if names.contains(&"NO_PROXY") { "except for those in NO_PROXY" } else { "and NO_PROXY is not set" };
-    (!proxies.is_empty()).then(|| format!("{proxies} can also apply to its peers, {rest}"))
 }
 
 fn name_service(etcd: &LocalEtcd) -> String {

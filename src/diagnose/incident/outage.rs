@@ -2,6 +2,7 @@
 
 use itertools::Itertools;
 
+use crate::advice::causes::CauseKind;
 use crate::advice::next_step::NextStep;
 use crate::diagnose::finding::{Finding, Layer, MemberKey, OutageRole};
 use crate::model::{ClusterEvidence, MemberState, MemberView, Outage, Part, Severity, sentence};
@@ -70,6 +71,26 @@ pub(super) fn fold_outage(evidence: &ClusterEvidence, findings: &mut Vec<Finding
     }
     findings.insert(index, outage);
     findings.sort_by_key(|f| !f.is_problem());
+}
+
+/// Removes the notes about a new cluster while the member of this host has good data, and a known error of
+/// its host or its settings keeps it down. They return if the quorum is still lost after that repair.
+pub(super) fn drop_needless_recovery(evidence: &ClusterEvidence, findings: &mut Vec<Finding>) {
+    let Some((etcd, row)) = evidence.local_row() else { return };
+    let is_intact = etcd
+        .data
+        .as_ref()
+        .is_some_and(|data| data.db.is_some() && data.wal.is_some() && data.damage().is_none());
+    let has_cause = findings.iter().any(|f| {
+        f.layer == Some(Layer::Process)
+            && f.life.is_lasting()
+            && f.members.contains(&MemberKey::of(row))
+            && f.next.copies().is_empty()
+            && f.cause.is_some_and(|cause| cause.row().kind == CauseKind::Exit && cause.rules_out_damage())
+    });
+    if is_intact && has_cause {
+        findings.retain(|f| f.is_problem() || !f.is_alternative());
+    }
 }
 
 fn is_cause_of(finding: &Finding, outage: &Finding) -> bool {

@@ -49,6 +49,8 @@ pub struct Rule {
     /// Replaces the past statement after several episodes, which may have had different causes.
     pub(crate) past_of_episodes: Option<Past>,
     pub onset: Onset,
+    /// Each finding shows their values and files, if the member of this host sets them.
+    pub(crate) settings: &'static [&'static str],
     pub(super) find: fn(&Evidence<'_>, &mut FindingCollector),
 
     // Each finding starts with these values. `find` can change them.
@@ -90,6 +92,7 @@ impl Rule {
         past: Past::Sentence(""),
         past_of_episodes: None,
         onset: Onset::Immediate,
+        settings: &[],
         find: |_, _| {},
         pane: Pane::Explanation,
         kind: FindingKind::Other,

@@ -4,6 +4,7 @@
 mod api_server;
 pub mod configured;
 pub mod identity;
+pub mod proxy;
 pub mod tls;
 pub mod unsafe_settings;
 pub mod urls;
@@ -27,6 +28,7 @@ pub const RULES: &[Rule] = &[
             shows the keys that you must copy.",
         past: Past::OfMembers("ran as a cluster of one member"),
         find: identity::started_alone,
+        settings: &["initial-cluster"],
         explains: |_, effect, _| {
             matches!(effect.key.rule, RuleId::PeerUrlDiffers | RuleId::SeparateCluster | RuleId::VoterCount)
         },
@@ -40,6 +42,7 @@ pub const RULES: &[Rule] = &[
             snapshot, and new members cannot reach it.",
         past: Past::OfMembers("had another peer URL than the member list"),
         find: identity::peer_url_differs,
+        settings: &["initial-advertise-peer-urls"],
         hazard: Some((Hazard::UnsafeSetting, Severity::Warning)),
         ..Rule::DEFAULT
     },

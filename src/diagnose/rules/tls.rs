@@ -40,6 +40,7 @@ pub const RULES: &[Rule] = &[
         past: Past::OfMembers("failed new TLS connections"),
         pane: Pane::MemberDetails,
         find: handshakes,
+        settings: &["cert-file", "key-file"],
         hazard: Some((Hazard::Certificate, Severity::Warning)),
         ..Rule::DEFAULT
     },
@@ -118,6 +119,7 @@ fn certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
         };
         let next = installation.renewal_advice().then("check the peer certificate too").on(host);
         let f = end.report(found, m.id, sentence!("the server certificate of {}", m), next);
+        f.settings.push("cert-file".into());
         f.add_evidence(format!("{}: valid until {}", certificate.subject, certificate.not_after));
     }
     let of_peers = input.view.local_etcd.as_ref().and_then(|etcd| etcd.peer_authority.as_ref());
@@ -131,6 +133,7 @@ fn certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
         let manual = format!("replace the CA as the manual of {} says", installation.row().name);
         let f = end.report(found, None, name.into(), installation.by_owner(next, manual.into()));
         f.key.subject = Some(authority.subject.to_string());
+        f.settings = vec!["trusted-ca-file".into(), "peer-trusted-ca-file".into()];
         if authority.not_after <= input.view.at {
             f.kind = FindingKind::ExpiredAuthority;
             f.cause = Some(Cause::PeerCertificateInvalid);

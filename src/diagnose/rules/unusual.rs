@@ -2,12 +2,14 @@
 
 use itertools::Itertools;
 
+use super::local::restarts::add_errors_before_start;
 use super::rule::{FindingCollector, Past, Rule};
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::life::LifeStage;
 use crate::diagnose::finding::measurement::Measurement;
 use crate::diagnose::finding::{Finding, FindingKind, Layer, MemberKey, Onset, Pane, RuleId};
+use crate::diagnose::log::JudgedLog;
 use crate::diagnose::readings::{Judgement, Reading, SignalProblem};
 use crate::diagnose::signals::{Signal, Subject, names};
 use crate::model::{ClusterView, MemberGroup, MemberView, NamedMember, Part, Sentence, Severity, sentence};
@@ -154,6 +156,11 @@ fn add(
     // A value that is only worth a note proves no cause of a problem.
     let explains_up_to = if severity > Severity::Note { Severity::Critical } else { Severity::Note };
     f.explains_up_to = (is_high && signal.can_delay).then_some(explains_up_to);
+    if signal.name == names::STARTS
+        && let Some(log) = JudgedLog::from_member(input, first)
+    {
+        add_errors_before_start(&log, f);
+    }
     if readings.len() > 1 {
         f.evidence = readings.iter().map(|r| r.describe_with_member(view)).collect();
     }

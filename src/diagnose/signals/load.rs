@@ -224,6 +224,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         meaning: "Requests wait without a free stream. The limit is for one connection, and etcd reports \
             only the sum.",
         next: &[FixedStep::advice("if requests hang, raise or remove --max-concurrent-streams")],
+        settings: &["max-concurrent-streams"],
         ..ROW
     },
     Signal {
@@ -427,6 +428,7 @@ pub(super) static SIGNALS: &[Signal] = &[
                 "if its writes exceed --max-request-bytes or --max-txn-ops, split them or raise that limit",
             ),
         ],
+        settings: &["max-request-bytes", "max-txn-ops"],
         can_delay: false,
         pane: Pane::Clients(ClientOrder::Writes),
         ..ROW

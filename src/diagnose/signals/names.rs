@@ -21,4 +21,5 @@ pub const RESPONSE_TIME: &str = "response_time";
 pub const REVISION: &str = "revision";
 pub const ROUND_TRIP: &str = "round_trip";
 pub const SCRAPES: &str = "scrapes";
+pub const STARTS: &str = "starts";
 pub const WRITES: &str = "writes";

@@ -12,6 +12,7 @@ use crate::advice::next_step::FixedStep;
 use crate::diagnose::finding::measurement::{Direction, Unit};
 use crate::diagnose::finding::{Layer, Pane};
 use crate::model::host::clients::ClientOrder;
+use crate::model::host::settings::place::{CPU_LIMIT, MEMORY_LIMIT};
 use crate::model::host::{ProcessState, RESERVED_FILES};
 use crate::model::log::{Cause, LogEvent};
 use crate::model::metrics::RECENT;
@@ -70,7 +71,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         ..ROW
     },
     Signal {
-        name: "starts",
+        name: names::STARTS,
         label: Some("process starts"),
         unit: Unit::Events,
         source: "its log",
@@ -80,7 +81,9 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "etcd has started {}",
         past_text: "etcd started {}",
         meaning: "The clients of a member lose their connections at each restart.",
-        next: &[FixedStep::advice("if you have not restarted it, find out what stops it")],
+        next: &[FixedStep::advice(
+            "if you have not restarted it, look for a probe, a watchdog or a job that stops it",
+        )],
         can_delay: false,
         ..ROW
     },
@@ -114,6 +117,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         meaning: "CFS throttling (nr_throttled in cpu.stat) pauses etcd at its CPU limit. That also raises \
             its disk and network latencies.",
         next: &[FixedStep::advice("raise or remove the CPU limit of etcd")],
+        settings: &[CPU_LIMIT],
         ..ROW
     },
     Signal {
@@ -250,6 +254,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "etcd uses {} of its cores",
         past_text: "etcd used {} of its cores",
         meaning: "Requests wait when etcd uses all of its cores.",
+        settings: &["GOMAXPROCS", CPU_LIMIT],
         next: BUSY_CLIENTS,
         pane: Pane::Clients(ClientOrder::Traffic),
         ..ROW
@@ -312,7 +317,11 @@ pub(super) static SIGNALS: &[Signal] = &[
         past_text: "etcd used {} of the memory available to it",
         meaning: "The limit is that of its cgroup, or the RAM of the host. Near it, reads miss the page \
             cache. At the limit, etcd is OOM-killed.",
-        next: &[FixedStep::advice("give it more memory, and look for slow watchers and large ranges")],
+        next: &[
+            FixedStep::advice("raise its memory limit, or give the host more memory"),
+            FixedStep::advice("look for slow watchers and large ranges"),
+        ],
+        settings: &[MEMORY_LIMIT, "GOMEMLIMIT"],
         ..ROW
     },
     Signal {

@@ -52,6 +52,8 @@ pub struct Signal {
     pub(crate) action: Option<Action>,
     /// The cause under which the same problem appears in the log of etcd.
     pub cause: Option<Cause>,
+    /// A finding shows their values and files, and those of its cause.
+    pub(crate) settings: &'static [&'static str],
     pub pane: Pane,
     /// Whether a high value can delay the member, and so explain the signals after it.
     pub can_delay: bool,
@@ -80,6 +82,7 @@ pub(crate) const ROW: Signal = Signal {
     next: &[],
     action: None,
     cause: None,
+    settings: &[],
     pane: Pane::Signals,
     can_delay: true,
 };
@@ -202,6 +205,11 @@ impl Limits {
 }
 
 impl Signal {
+    /// Returns whether a high value means that etcd waits for a resource of its host.
+    pub(crate) fn is_saturation(&self) -> bool {
+        self.needs_host && self.can_delay && self.layer <= Layer::Memory
+    }
+
     /// Returns whether both ends of a link count the same events.
     pub fn is_of_link(&self) -> bool {
         self.scope == Scope::Link

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use super::settings::{has_place, place};
 use super::{changed, clean, describe, diagnosed, findings_after, leaderless};
 use crate::advice::causes::more_memory_advice;
 use crate::advice::next_step::NextStep;
@@ -11,7 +12,7 @@ use crate::diagnose::{Finding, RuleId, Sources};
 use crate::model::cluster::change::{ClusterChange, ClusterRecord};
 use crate::model::host::local_etcd::{
     CertificateFile, CertificateRole, DataReport, DbPosition, DeniedFile, FileRepair, LocalEtcd,
-    LocalRestore, OomKills, SettingPlace, SupervisorReport, UnitState,
+    LocalRestore, OomKills, SupervisorReport, UnitState,
 };
 use crate::model::host::repair::{OwnData, OwnMember, PeerState, RepairEvidence};
 use crate::model::log::{Cause, LogError, LogEvent, LogReport};
@@ -175,27 +176,35 @@ fn only_a_stopped_unit_without_errors_needs_a_start() {
 }
 
 #[test]
-fn advice_has_the_files_and_the_spelling_of_this_host() {
-    for (message, next) in [
-        ("error listing data dir: /d", "chown a: /d"),
-        ("couldn't find local name a", "ETCD_NAME"),
-        ("flag provided but not defined: -a", "/env"),
+fn error_has_the_files_and_the_spelling_of_this_host() {
+    let places = vec![
+        place("name", "ETCD_NAME", "a"),
+        place("b", "--b", "1"),
+        place("listen-peer-urls", "--listen-peer-urls", "https://10.9.9.9:2380"),
+        place("key-file", "--key-file", "/k"),
+    ];
+    for (message, next, shown) in [
+        ("error listing data dir: /d", "chown a: /d", None),
+        ("couldn't find local name a", "ETCD_NAME", Some(0)),
+        ("flag provided but not defined: -b", "", Some(1)),
+        ("listen tcp 10.9.9.9:2380: bind: cannot assign requested address", "", Some(2)),
+        ("open /k: no such file or directory", "", Some(3)),
     ] {
         let exit_error = Some(LogError { known: classify_exit(message, ""), quote: message.into() });
-        let found = next_while_down(LocalEtcd {
+        let mut etcd = LocalEtcd {
             log: Some(LogReport { exit_error, ..LogReport::default() }),
             denied_file: Some(DeniedFile {
                 repair: vec![FileRepair::manual("chown a: /d")],
                 ..DeniedFile::default()
             }),
-            setting_places: vec![SettingPlace {
-                name: "name".into(),
-                spelling: "ETCD_NAME".into(),
-                file: "/env".into(),
-            }],
             ..LocalEtcd::default()
-        });
-        assert!(found.to_string().contains(next), "{found}");
+        };
+        etcd.settings.files.places.clone_from(&places);
+        let view = with_local(with_state(clean(), 2, MemberState::Refused, "why"), etcd);
+        let found = first(&view, RuleId::LocalMemberDown);
+        assert!(found.next.to_string().contains(next), "{found:#?}");
+        let named = places.iter().position(|place| has_place(&found, place));
+        assert_eq!(named, shown, "{found:#?}");
     }
 }
 

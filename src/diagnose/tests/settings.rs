@@ -1,15 +1,23 @@
 //! Settings against the state of a healthy cluster.
 
+use itertools::Itertools;
+use strum::IntoEnumIterator;
+
 use super::{clean, diagnosed};
-use crate::diagnose::RuleId;
-use crate::diagnose::rules::settings;
+use crate::diagnose::rules::{all_rules, settings};
+use crate::diagnose::signals::all_signals;
+use crate::diagnose::{Finding, RuleId};
 use crate::model::Severity::{Note, Warning};
+use crate::model::host::CpuWait;
 use crate::model::host::local_etcd::LocalEtcd;
+use crate::model::host::settings::place::{CPU_LIMIT, LIMITS, SettingPlace, VARIABLES};
 use crate::model::host::settings::{
-    ApiServerProblem, ApiServerReport, DEFAULT_PEER_URL, IgnoreReason, SettingsReport, TlsProblem,
+    ApiServerProblem, ApiServerReport, DEFAULT_PEER_URL, IgnoreReason, SettingsReport, TlsProblem, table,
 };
 use crate::model::installation::InstallationKind::{K0s, K3s, Rke2};
+use crate::model::log::Cause;
 use crate::model::{ClusterEvidence, ClusterId, Endpoint, Severity};
+use crate::testing::with_host;
 
 const PEER_URL: &str = "https://10.0.0.1:2380";
 
@@ -53,6 +61,63 @@ fn found(
 ) -> Vec<(RuleId, Severity)> {
     let all = diagnosed(&configured(changes, change)).into_iter().map(|f| (f.key.rule, f.severity));
     all.filter(|(id, _)| settings::RULES.iter().any(|rule| rule.id == *id)).collect()
+}
+
+pub(super) fn place(name: &str, spelling: &str, value: &str) -> SettingPlace {
+    let (value, file) = (Some(value.into()), Some("/file".into()));
+    SettingPlace { name: name.into(), spelling: spelling.into(), value, file }
+}
+
+pub(super) fn has_place(finding: &Finding, place: &SettingPlace) -> bool {
+    finding.observations.iter().any(|line| line.contains(&place.to_string()))
+}
+
+#[test]
+fn tables_name_only_settings_that_exist() {
+    let of_rules = all_rules().flat_map(|rule| rule.settings);
+    let mut names = of_rules.chain(all_signals().flat_map(|signal| signal.settings)).copied().collect_vec();
+    names.extend(Cause::iter().flat_map(|cause| &cause.row().settings).map(String::as_str));
+    for name in names {
+        assert!(table::names().chain(LIMITS).chain(VARIABLES).any(|known| known == name), "{name}");
+    }
+}
+
+#[test]
+fn throttling_is_a_warning_with_its_limit_when_requests_wait() {
+    let limit = place(CPU_LIMIT, "CPUQuota", "10%");
+    for (throttled, latency, severity) in [(0.4, 1, Note), (0.4, 4_000, Warning), (0.9, 1, Warning)] {
+        let view = configured(&[], |view, report| {
+            report.files.places.push(limit.clone());
+            view.members[0].latency = Some(std::time::Duration::from_millis(latency));
+        });
+        let view = with_host(view, 0, |host| {
+            host.cpu_wait = Ok(CpuWait { throttled: Some(throttled), ..CpuWait::default() });
+        });
+        let found = diagnosed(&view);
+        let first = &found[0];
+        assert_eq!(
+            (first.key.subject.as_deref(), first.severity),
+            (Some("cpu_limit"), severity),
+            "{found:#?}"
+        );
+        assert!(has_place(first, &limit) && first.full_line().contains("/file"), "{first:#?}");
+        assert!(found[1..].iter().all(|f| !f.is_problem()), "{found:#?}");
+    }
+}
+
+#[test]
+fn proxy_counts_only_for_the_scheme_of_peers_outside_of_no_proxy() {
+    for (variable, no_proxy, count) in
+        [("HTTPS_PROXY", "a", 1), ("HTTPS_PROXY", "10.0.0.0/8", 0), ("HTTP_PROXY", "a", 0)]
+    {
+        let found = found(&[], |view, report| {
+            view.members[1].peer_urls = vec!["https://10.0.0.2:2380".into()];
+            view.members[2].peer_urls = vec!["https://10.0.0.3:2380".into()];
+            report.files.places =
+                vec![place(variable, variable, "p:1"), place("NO_PROXY", "no_proxy", no_proxy)];
+        });
+        assert_eq!(found, vec![(RuleId::UrlUnusable, Note); count], "{variable}, {no_proxy}");
+    }
 }
 
 #[test]

@@ -11,9 +11,7 @@ use crate::host::files::{HostFiles, modified_at};
 use crate::host::process::container_engine::stored_containers;
 use crate::host::process::procfs::HostProcess;
 use crate::host::settings::reader::{EtcdSettings, SettingsError};
-use crate::host::settings::setup::EtcdSetup;
 use crate::host::settings::unit::{find_unit, parse_variables, unit_files};
-use crate::model::host::local_etcd::SettingPlace;
 use crate::model::installation::InstallationKind;
 
 const SETTINGS_FILES: &[(&str, &str)] = InstallationKind::Systemd.layout().settings_files;
@@ -78,41 +76,6 @@ pub(crate) fn settings_changed_at(host: &HostFiles) -> Option<Timestamp> {
         files.extend(layout.launcher.iter().flat_map(|launcher| launcher.settings).map(PathBuf::from));
     }
     files.iter().filter_map(|file| modified_at(&host.path(file))).max()
-}
-
-/// If a setting is in two places, the effective place is first.
-/// Files that a distribution writes are ignored.
-pub(crate) fn setting_places(host: &HostFiles, setup: &EtcdSetup) -> Vec<SettingPlace> {
-    let files = match setup.kind {
-        kind if kind.layout().launcher.is_some() => Vec::new(),
-        _ if setup.settings.has_config_file() => setup.path("config-file").into_iter().collect(),
-        InstallationKind::Kubeadm => setup.pod.iter().map(|pod| pod.path.clone()).collect(),
-        InstallationKind::Systemd => {
-            let mut files = unit_files(host);
-            files.extend(find_unit(host).map(|unit| unit.environment_files()).unwrap_or_default());
-            files
-        }
-        _ => Vec::new(),
-    };
-    let mut places = Vec::new();
-    for file in files.iter().rev() {
-        let text = host.read(file).unwrap_or_default();
-        let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
-        for word in lines.flat_map(|line| line.split([' ', '\t', '=', ':', '"', '\''])) {
-            let name = match word.strip_prefix("ETCD_") {
-                Some(name) => name.to_lowercase().replace('_', "-"),
-                None if word.starts_with('-') || setup.settings.has_config_file() => {
-                    word.trim_start_matches('-').into()
-                }
-                None => continue,
-            };
-            if setup.settings.get(&name).is_some() {
-                let file = file.display().to_string().into();
-                places.push(SettingPlace { name, spelling: word.into(), file });
-            }
-        }
-    }
-    places
 }
 
 /// The contents decide about the format, because `/etc/etcd/etcd.conf` is in use for both.

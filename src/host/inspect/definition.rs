@@ -6,8 +6,10 @@ use std::path::{Path, PathBuf};
 use itertools::Itertools;
 
 use super::file_times::{changed_at, stat_file};
+use super::places::PlaceReader;
 use super::versions::{image_version, program_version};
-use crate::host::discovery::settings_source::{SettingsSource, setting_places};
+use crate::advice::installation::supervisor::CONTROL_DIRECTORIES;
+use crate::host::discovery::settings_source::SettingsSource;
 use crate::host::files::{HostFiles, file_name, is_same_file, resolve};
 use crate::host::process::procfs::HostProcess;
 use crate::host::settings::reader::{EtcdSettings, SettingsError, has_variable};
@@ -18,6 +20,7 @@ use crate::model::Endpoint;
 use crate::model::host::files::{
     CLOCK_MARGIN, DefiningFile, FileBaseline, FileReport, FileRole, SettingDifference, ShownValue,
 };
+use crate::model::host::settings::place::SettingPlace;
 use crate::model::host::settings::table;
 use crate::model::installation::InstallationKind;
 use crate::model::units::time_between;
@@ -50,30 +53,16 @@ impl<'a> MemberDefinition<'a> {
         let mut files = self.settings_files();
         files.extend(self.other_manifests(running));
         files.extend(self.named_files());
+        let places = PlaceReader::new(self.host, self.setup, self.process, self.unit.as_ref(), &files).read();
         if let Some(running) = running {
-            self.add_differences(&mut files, running);
+            self.add_differences(&mut files, &places, running);
         }
         files.extend(self.program());
         files.extend(self.hosts_file());
         let files = files.into_iter().unique_by(|file| file.path.clone()).collect_vec();
         let baseline = self.process.map(|process| FileBaseline::ProcessStart(process.start_time()));
         let watched = self.watched_paths(&files).into_iter().map(|path| (path.clone(), changed_at(&path)));
-        FileReport { watched: watched.collect(), files, baseline, proxy_variables: self.proxy_variables() }
-    }
-
-    fn proxy_variables(&self) -> Vec<&'static str> {
-        let variables = match (self.process, &self.unit) {
-            (Some(process), _) => process.environment(),
-            (None, Some(unit)) if unit.container_settings().is_none() => {
-                unit.environment().unwrap_or_default()
-            }
-            (None, _) => return Vec::new(),
-        };
-        let mut names = vec!["HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"];
-        names.retain(|name| {
-            variables.iter().any(|(key, value)| key.eq_ignore_ascii_case(name) && !value.is_empty())
-        });
-        names
+        FileReport { watched: watched.collect(), files, baseline, places }
     }
 
     fn hosts_file(&self) -> Option<DefiningFile> {
@@ -103,7 +92,9 @@ impl<'a> MemberDefinition<'a> {
         paths.push(self.host.path(MANIFEST_DIRECTORY));
         if let Some(unit) = &self.unit {
             paths.extend(unit.files.iter().filter_map(|file| file.parent()).map(|path| self.host.path(path)));
-            paths.push(self.host.path(format!("/etc/systemd/system/{}.d", file_name(&unit.files[0]))));
+            for parent in CONTROL_DIRECTORIES.into_iter().chain(["/etc/systemd/system"]) {
+                paths.push(self.host.path(format!("{parent}/{}.d", file_name(&unit.files[0]))));
+            }
         }
         // A restart can fit between two polls.
         paths.extend(self.process.map(|process| process.directory.clone()));
@@ -231,7 +222,7 @@ impl<'a> MemberDefinition<'a> {
     }
 
     /// Puts each difference at the file that has the setting, or else at the newest one.
-    fn add_differences(&self, files: &mut [DefiningFile], running: &EtcdSettings) {
+    fn add_differences(&self, files: &mut [DefiningFile], places: &[SettingPlace], running: &EtcdSettings) {
         let is_direct = self.is_started_directly();
         let is_new = self.has_new_settings(files);
         // Older files that differ may not be those from which a script has started the process.
@@ -243,9 +234,11 @@ impl<'a> MemberDefinition<'a> {
             // A script or an image may add a setting.
             differences.retain(|difference| difference.stored.is_some());
         }
-        let places = setting_places(self.host, self.setup);
         for difference in differences {
-            let place = places.iter().find(|place| place.name == difference.name).map(|place| &place.file);
+            let place = places
+                .iter()
+                .find(|place| place.name == difference.name)
+                .and_then(|place| place.file.as_ref());
             let candidates = files.iter_mut().filter(|file| file.role.has_settings());
             if let Some(file) = candidates.max_by_key(|file| (Some(&file.path) == place, file.changed_at)) {
                 file.differences.push(difference);

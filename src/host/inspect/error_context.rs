@@ -1,5 +1,4 @@
-//! Describes the paths, addresses and settings in an error of etcd: owner, mode, free space, listener or
-//! value.
+//! Describes the paths and addresses in an error of etcd: owner, mode, free space or listener.
 
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
@@ -10,41 +9,29 @@ use procfs_core::FromRead;
 use procfs_core::process::MountInfos;
 use rustix::fs::statvfs;
 
-use crate::advice::causes::{Remedy, join_steps};
-use crate::advice::next_step::NextStep;
 use crate::host::files::{HostFiles, resolve};
 use crate::host::process::procfs::HostProcess;
 use crate::host::settings::setup::EtcdSetup;
 use crate::host::sockets::{is_conflict, is_own_address, listening_sockets};
 use crate::model::UntrustedText;
-use crate::model::host::files::is_secret_setting;
 use crate::model::host::local_etcd::LocalEtcd;
-use crate::model::text::{quoted_path, shortened, without_credentials};
+use crate::model::text::quoted_path;
 use crate::model::units::thousands;
 use crate::snapshot::DirectorySpace;
 
 const MAX_LINES: usize = 5;
-const MAX_VALUE_CHARS: usize = 300;
 
-/// Adds one line for each path, address and setting in the exit error, and for each flag in its advice.
+/// Adds one line for each path and address in the exit error.
 pub(super) fn with_error_context(host: &HostFiles, setup: &EtcdSetup, etcd: LocalEtcd) -> LocalEtcd {
     let Some(error) = etcd.log.as_ref().and_then(|log| log.exit_error.as_ref()) else { return etcd };
-    let advice = match error.known.map(|cause| &cause.row().remedy) {
-        Some(Remedy::OnHost(steps) | Remedy::Flags { by_user: steps, .. }) => join_steps(steps),
-        _ => NextStep::default(),
-    };
-    let words = error.quote.raw().split([' ', '"', '\'', ',', ';', '(', ')', '=']);
-    let of_error = words.map(|word| word.trim_end_matches([':', '.'])).unique().filter_map(|word| {
-        if let Some(name) = word.strip_prefix("--") {
-            describe_setting(setup, name)
-        } else if word.starts_with('/') {
+    let lines = error.words().filter_map(|word| {
+        if word.starts_with('/') {
             describe_path(host, &setup.host_path(word.as_ref())?)
         } else {
             describe_address(host, setup, word.parse().ok()?)
         }
     });
-    let lines = of_error.chain(advice.flags().filter_map(|name| describe_setting(setup, name))).unique();
-    let error_context = lines.take(MAX_LINES).map(UntrustedText::new).collect();
+    let error_context = lines.unique().take(MAX_LINES).map(UntrustedText::new).collect();
     LocalEtcd { error_context, ..etcd }
 }
 
@@ -96,12 +83,4 @@ fn describe_address(host: &HostFiles, setup: &EtcdSetup, address: SocketAddr) ->
     let processes = HostProcess::find_in(&host.path("/proc"), |_| true);
     let process = processes.iter().find(|p| p.sockets().contains(&socket.inode))?;
     Some(format!("{address}: process {} ({}) listens there", process.pid, process.name))
-}
-
-fn describe_setting(setup: &EtcdSetup, name: &str) -> Option<String> {
-    if is_secret_setting(name) {
-        return None;
-    }
-    let value = without_credentials(setup.settings.get(name)?);
-    Some(format!("--{name} is {}", shortened(&value, MAX_VALUE_CHARS)))
 }

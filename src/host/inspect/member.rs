@@ -22,7 +22,7 @@ use crate::host::data::directory::{DataDir, wal_directory};
 use crate::host::data::reader::DataReader;
 use crate::host::data::repair_evidence::{MemberFiles, RememberedState, read_repair_evidence};
 use crate::host::discovery::distribution::{etcd_with_invalid_manifest, etcd_with_invalid_unit};
-use crate::host::discovery::settings_source::{setting_places, settings_changed_at};
+use crate::host::discovery::settings_source::settings_changed_at;
 use crate::host::files::{HostFiles, free_space, lacks_inodes};
 use crate::host::log::sources::read_setup_log;
 use crate::host::log::supervisor::read_supervisor;
@@ -39,7 +39,7 @@ use crate::host::settings::static_pods::StaticPods;
 use crate::host::settings::unit::member_units;
 use crate::model::host::local_etcd::{LocalEtcd, LocalRestore};
 use crate::model::units::time_between;
-use crate::model::{ClusterEvidence, MemberState, UntrustedText};
+use crate::model::{Bytes, ClusterEvidence, MemberState, UntrustedText};
 use crate::os::IS_LINUX;
 
 /// Nearly all errors of a start come within this time.
@@ -126,7 +126,6 @@ fn inspect_member(
     let file_times =
         data.as_ref().map(|data| DataFileTimes::read(&data.database(), &wal_directory(host, &setup, data)));
     if !row.state.is_healthy() {
-        etcd.setting_places = setting_places(host, &setup);
         etcd.log = read_setup_log(host, &setup);
         if let Some(log) = &etcd.log
             && !row.state.is_responding()
@@ -155,6 +154,7 @@ fn inspect_member(
     explain_unseen_wal(host, &data.database(), &wal, &mut etcd);
     let created = data.member().metadata().and_then(|directory| directory.created());
     etcd.data_created_at = created.ok().and_then(|at| at.try_into().ok());
+    etcd.db_size = data.database().metadata().ok().map(|stat| Bytes(stat.len()));
     etcd.disk_free = [&data.path, &wal].into_iter().filter_map(|path| free_space(path)).min();
     etcd.lacks_inodes = [&data.path, &wal].into_iter().any(|path| lacks_inodes(path));
     etcd.has_deleted_db =

@@ -16,7 +16,7 @@ use crate::model::host::local_etcd::{ContainerProblem, OomKills};
 use crate::model::host::settings::DEFAULT_PEER_URL;
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::text::shell_quoted;
-use crate::model::{Endpoint, UntrustedText};
+use crate::model::{Bytes, Endpoint, UntrustedText};
 
 /// A container whose program is an etcd server.
 #[derive(Clone, Debug)]
@@ -98,9 +98,39 @@ impl Container {
         Path::new("/").join(as_text(&self.json["Config"]["WorkingDir"])).join(inside)
     }
 
-    fn read_settings(&self, host: &HostFiles) -> Option<EtcdSettings> {
+    pub(crate) fn environment(&self) -> Variables {
         let variables = items(&self.json["Config"]["Env"]).filter_map(|v| v.as_str()?.split_once('='));
-        let variables: Variables = variables.map(|(name, value)| (name.into(), value.into())).collect();
+        variables.map(|(name, value)| (name.into(), value.into())).collect()
+    }
+
+    /// Returns the value of an option of `docker run`, such as `--memory`. `None` means no limit.
+    pub(crate) fn limit(&self, option: &str) -> Option<String> {
+        let config = &self.json["HostConfig"];
+        let number = |value: &Value| value.as_u64().filter(|number| *number > 0);
+        Some(match option {
+            "--memory" => Bytes(number(&config["Memory"])?).to_string(),
+            "--cpus" => (config["NanoCpus"].as_f64().filter(|nanos| *nanos > 0.0)? / 1e9).to_string(),
+            "--cpu-quota" => number(&config["CpuQuota"])?.to_string(),
+            "--pids-limit" => number(&config["PidsLimit"])?.to_string(),
+            "--ulimit nofile" => {
+                let mut limits = items(&config["Ulimits"]);
+                let files =
+                    limits.find(|limit| limit["Name"] == "nofile" || limit["Name"] == "RLIMIT_NOFILE")?;
+                number(&files["Soft"])?.to_string()
+            }
+            _ => return None,
+        })
+    }
+
+    /// Returns its Compose files and their environment files.
+    pub(crate) fn defining_files(&self) -> Vec<PathBuf> {
+        let Some(directory) = self.compose_label("project.working_dir") else { return Vec::new() };
+        let labels = ["project.config_files", "project.environment_file"];
+        labels.iter().flat_map(|label| self.compose_files(label, directory.as_ref())).map_into().collect()
+    }
+
+    fn read_settings(&self, host: &HostFiles) -> Option<EtcdSettings> {
+        let variables = self.environment();
         let mut words =
             [&self.json["Path"]].into_iter().chain(items(&self.json["Args"])).map(as_text).collect_vec();
         if let Some(script) = words.iter().skip_while(|word| !["-c", "-ec"].contains(&word.as_str())).nth(1) {

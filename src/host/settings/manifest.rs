@@ -38,6 +38,11 @@ impl PodManifest {
         self.container()["image"].as_str()
     }
 
+    /// Returns a value of `resources.limits` as it is written, such as `64Mi` for `memory`.
+    pub(crate) fn limit(&self, resource: &str) -> Option<String> {
+        self.container()["resources"]["limits"].get(resource).map(as_text)
+    }
+
     /// Only the kubelet knows the value of a variable with `valueFrom`.
     /// It counts as set, with the value `$(NAME)`.
     pub(crate) fn environment(&self) -> Variables {

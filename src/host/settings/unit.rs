@@ -2,6 +2,7 @@
 
 mod command;
 mod container_run;
+mod manager;
 mod search;
 mod service;
 mod syntax;
@@ -12,7 +13,8 @@ use std::path::PathBuf;
 
 use crate::host::files::HostFiles;
 
-pub(crate) use self::search::{find_unit, is_unit_enabled, member_units};
+pub(crate) use self::manager::{default_environment, manager_files};
+pub(crate) use self::search::{find_unit, is_unit_enabled, member_units, unit_of_cgroup};
 pub(crate) use self::service::ServiceUnit;
 pub(crate) use self::syntax::parse_variables;
 

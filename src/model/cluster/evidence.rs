@@ -159,7 +159,7 @@ impl ClusterEvidence {
     pub(crate) fn disk_shortage(&self, m: &MemberView) -> Option<Sentence> {
         let free = self.data_disk(m)?.free;
         let needed = m.space_to_defragment()?;
-        (free < needed)
+        (free < needed.total())
             .then(|| sentence!("the disk of {} has {free} free, and a defragmentation needs {needed}", m))
     }
 
@@ -167,7 +167,7 @@ impl ClusterEvidence {
     /// defragmentation.
     pub(crate) fn can_snapshot_fill_disk(&self, m: &MemberView) -> bool {
         let left = self.data_disk(m).zip(m.db_size()).map(|(disk, size)| disk.free.saturating_sub(size));
-        left.zip(m.space_to_defragment()).is_some_and(|(left, needed)| left < needed)
+        left.zip(m.space_to_defragment()).is_some_and(|(left, needed)| left < needed.total())
     }
 
     /// Returns the process that keeps the etcd of this host from starting.

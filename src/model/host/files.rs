@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::settings::place::SettingPlace;
 use crate::model::text::shortened;
 use crate::model::units::time_between;
 use crate::model::{Bytes, UntrustedText};
@@ -21,8 +22,8 @@ pub struct FileReport {
     pub files: Vec<DefiningFile>,
     /// `None` for a member that is down, if it is unknown when it has worked.
     pub baseline: Option<FileBaseline>,
-    /// The names of the proxy variables that etcd gets, in upper case. Their values can have passwords.
-    pub proxy_variables: Vec<&'static str>,
+    /// If a setting is in two places, the effective place is first.
+    pub places: Vec<SettingPlace>,
     /// The report is out of date when one of these paths has another time.
     pub watched: Vec<(PathBuf, Option<Timestamp>)>,
 }
@@ -88,15 +89,17 @@ pub enum ShownValue {
     Hidden,
 }
 
-/// Returns whether the value of this flag of etcd can be a secret. A discovery URL has a token in its path.
-pub(crate) fn is_secret_setting(name: &str) -> bool {
+/// Returns whether the value of this flag of etcd can be a secret. A discovery URL has a token in its path,
+/// and any URL can have credentials. After a space, the rest of a damaged line can follow.
+pub(crate) fn may_be_secret(name: &str, value: &str) -> bool {
     ["token", "password", "discovery"].iter().any(|word| name.contains(word))
+        || value.contains(['@', '?'])
+        || value.contains(char::is_whitespace)
 }
 
 impl ShownValue {
     pub(crate) fn new(name: &str, value: &str) -> Self {
-        // A URL can have credentials. After a space, the rest of a damaged line can follow.
-        if is_secret_setting(name) || value.contains(['@', '?']) || value.contains(char::is_whitespace) {
+        if may_be_secret(name, value) {
             return Self::Hidden;
         }
         match value.parse::<u64>() {
@@ -110,6 +113,11 @@ impl ShownValue {
 }
 
 impl FileReport {
+    /// Returns the effective place of a setting. See [`SettingPlace::name`].
+    pub fn place_of(&self, name: &str) -> Option<&SettingPlace> {
+        self.places.iter().find(|place| place.name == name)
+    }
+
     /// Returns whether the file has changed after the baseline, and etcd does not simply reload it.
     pub fn is_newer(&self, file: &DefiningFile) -> bool {
         let Some((baseline, changed_at)) = self.baseline.zip(file.changed_at) else { return false };

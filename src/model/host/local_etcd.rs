@@ -42,6 +42,8 @@ pub struct LocalEtcd {
     pub has_deleted_db: bool,
     /// Path on the host, which can differ from that in a container.
     pub data_dir: Option<PathBuf>,
+    /// The size of the db file at the time of the inspection.
+    pub db_size: Option<Bytes>,
     /// `None` if the file system does not store this time.
     pub data_created_at: Option<Timestamp>,
     /// The disks of the data directory and of the WAL have at least this much free space.
@@ -72,10 +74,8 @@ pub struct LocalEtcd {
     pub hung_file: Option<UntrustedText>,
     pub unmounted_files: Vec<UnmountedFile>,
     pub denied_file: Option<DeniedFile>,
-    /// One line of facts from this host for each path, address and setting in the logged error.
+    /// One line of facts from this host for each path and address in the logged error.
     pub error_context: Vec<UntrustedText>,
-    /// Empty while the member is healthy.
-    pub setting_places: Vec<SettingPlace>,
     /// The containers of all members on this host. Empty unless this etcd has one.
     pub containers: Vec<LocalContainer>,
     pub container_problem: Option<ContainerProblem>,
@@ -170,15 +170,6 @@ pub struct UnmountedFile {
     pub path: PathBuf,
     /// Source and destination of a mount that has the file at another path.
     pub mount: Option<(PathBuf, PathBuf)>,
-}
-
-/// Where and how the user has written a setting.
-#[derive(Clone, Debug, PartialEq)]
-pub struct SettingPlace {
-    /// The flag, without dashes.
-    pub name: String,
-    pub spelling: UntrustedText,
-    pub file: UntrustedText,
 }
 
 /// A restore that etcdtop has done on this host.

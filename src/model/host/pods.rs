@@ -126,6 +126,8 @@ pub struct PodReport {
     pub state: PodState,
     pub restarts: u64,
     pub last_exit: Option<ContainerExit>,
+    /// As the pod has it, such as `64Mi`.
+    pub memory_limit: Option<UntrustedText>,
     /// Warnings, newest first.
     pub events: Vec<UntrustedText>,
     /// `None` if no line of etcd was read.

@@ -1,5 +1,6 @@
 //! What a member was told, and the facts of its host that contradict it.
 
+pub mod place;
 pub mod table;
 
 use std::collections::BTreeMap;

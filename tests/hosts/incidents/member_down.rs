@@ -101,7 +101,7 @@ const HOST_ERRORS: [[&str; 5]; 15] = [
         "an empty data directory and another name",
         "install -d -o etcd /var/lib/other; printf 'ETCD_DATA_DIR=/var/lib/other\nETCD_NAME=other\n' >>/etc/default/etcd",
         "its name or peer URL does not match --initial-cluster",
-        "make --name and",
+        "make ETCD_NAME and",
         "sed -i '/other$/d' /etc/default/etcd",
     ],
     [

@@ -87,7 +87,11 @@ fn error_is_followed_by_what_the_host_has() {
         &format!("umount /var/lib/etcd; {WIPE}; echo ETCD_INITIAL_CLUSTER={same_names} >>/etc/default/etcd"),
     );
     wait_for_log(m1, "but missing from");
-    wait_for_text(m1, "--for 0s", &[&format!("  --initial-cluster is {same_names}\n"), "  --name is m1\n"]);
+    wait_for_text(
+        m1,
+        "--for 0s",
+        &[&format!("ETCD_INITIAL_CLUSTER={same_names}"), "ETCD_NAME=m1 in /etc/default/etcd"],
+    );
     restart_after(m1, super::UNDO_SETTING);
     wait_until_healthy(hosts);
 }

@@ -83,12 +83,13 @@ fn unit_without_its_environment_file_is_still_found() {
 }
 
 #[test]
-fn proxy_variables_are_named_without_their_values() {
+fn proxy_is_named_without_its_credentials() {
     let cluster = EtcdHosts::start_members(0);
     let host = &cluster.hosts[0];
-    let unit = "Environment=https_proxy=http://me:hunter2@proxy\nExecStart=/usr/local/bin/etcd --data-dir /a";
+    let unit = "Environment=https_proxy=http://me:hunter2@proxy\n\
+        ExecStart=/usr/local/bin/etcd --data-dir /a --initial-cluster b=https://10.77.0.2:2380";
     write_unit(host, "kv.service", unit);
-    expect_report(host, &["HTTPS_PROXY can also apply to its peers, and NO_PROXY is not set"], &["hunter2"]);
+    expect_report(host, &["https_proxy=proxy in /etc/systemd/system/kv.service"], &["hunter2"]);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use itertools::Itertools;
 
 use super::start_advice::{
     DIAGNOSE_AGAIN, ask_other_hosts, describe_denied_file, describe_unmounted_file, fit_to_host,
+    settings_in_error,
 };
 use crate::advice::causes::more_memory_advice;
 use crate::advice::installation::{Procedure, Repairs};
@@ -22,7 +23,7 @@ use crate::diagnose::rules::network::peer_ports::{has_certificate_cause, has_unk
 use crate::diagnose::rules::quorum::missing_voters;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, local_member};
 use crate::diagnose::rules::settings::configured::is_served;
-use crate::diagnose::rules::settings::{identity, tls};
+use crate::diagnose::rules::settings::{identity, proxy, tls};
 use crate::model::host::WAL_SEGMENT;
 use crate::model::host::local_etcd::{
     CertificateFile, CertificateRole, DataReport, LocalEtcd, SupervisorReport,
@@ -96,8 +97,10 @@ fn member_down(input: &Evidence<'_>, found: &mut FindingCollector) {
     f.members.extend(row.is_none().then(|| MemberKey::Label(input.view.label_of_name(etcd.name.raw()))));
     f.observations = etcd.error_context.iter().map(Sentence::from).collect();
     f.extend_evidence(row.map(MemberView::state_with_detail));
+    f.settings = cause.settings;
     if let Some(log) = &etcd.log {
-        f.cause = etcd.blocker.as_ref().map(|blocker| blocker.cause).or_else(|| log.cause());
+        f.cause = cause.known.or(etcd.blocker.as_ref().map(|blocker| blocker.cause)).or(log.cause());
+        f.settings.extend(log.exit_error.iter().flat_map(|error| settings_in_error(etcd, error)));
         f.add_evidence(format!("log: {}", log.source));
         f.extend_evidence(log.exit_error.iter().map(|error| format!("last error: {}", error.quote)));
         f.extend_evidence(log.restarts.map(|count| format!("restarts: {count}")));
@@ -131,11 +134,18 @@ struct LocalCause {
     /// The text follows the name of the member.
     text: Sentence,
     next: NextStep,
+    /// Set if the host shows another cause than the log.
+    known: Option<Cause>,
+    settings: Vec<String>,
 }
 
 impl LocalCause {
     fn new(text: impl Into<Sentence>, next: impl Into<NextStep>) -> Self {
-        Self { text: text.into(), next: next.into() }
+        Self { text: text.into(), next: next.into(), known: None, settings: Vec::new() }
+    }
+
+    fn with_settings(self, names: &[&str]) -> Self {
+        Self { settings: names.iter().map(ToString::to_string).collect(), ..self }
     }
 }
 
@@ -161,8 +171,8 @@ fn find_cause(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
     if cause.is_some() {
         return cause;
     }
-    if let Some((text, next)) = describe_settings_cause(input.view, etcd) {
-        return Some(LocalCause::new(text, next));
+    if let Some(cause) = settings_cause(input.view, etcd) {
+        return Some(cause);
     }
     // During `kubeadm join`, the kubelet starts the new member by itself.
     let needs_first_start =
@@ -360,8 +370,10 @@ fn oom_kill(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
     let log = etcd.log.as_ref().filter(|log| !log.is_stopped)?;
     let ago = age(time_between(last_at, input.view.at));
     let text = format!("was OOM-killed {ago} ago");
-    (time_between(last_at, log.last_line_at?) < MAX_RESTART_DELAY)
-        .then(|| LocalCause::new(text, more_memory_advice()))
+    (time_between(last_at, log.last_line_at?) < MAX_RESTART_DELAY).then(|| LocalCause {
+        known: Some(Cause::OutOfMemory),
+        ..LocalCause::new(text, more_memory_advice())
+    })
 }
 
 fn from_log(input: &Evidence<'_>, etcd: &LocalEtcd, state: &str, error: &LogError) -> LocalCause {
@@ -375,8 +387,17 @@ fn from_log(input: &Evidence<'_>, etcd: &LocalEtcd, state: &str, error: &LogErro
         let next = format!("etcdtop does not know this error: read the lines before it in {source}");
         return LocalCause::new(format!("{state}. Its log says: {}", error.quote), next);
     };
+    if matches!(known, Cause::NoPeerToJoin | Cause::PeerProxy)
+        && let Some((text, next)) = proxy::describe_proxy(input.view, etcd)
+    {
+        let text = format!("{state}: it {text}. Its log says: {}", error.quote);
+        return LocalCause {
+            known: Some(Cause::PeerProxy),
+            ..LocalCause::new(text, next.then(DIAGNOSE_AGAIN))
+        };
+    }
     let next = match (known.advice(&etcd.installation), &etcd.restore) {
-        (Some(advice), _) => fit_to_host(advice, etcd, known, error.quote.raw()),
+        (Some(advice), _) => fit_to_host(advice, etcd, known),
         _ if known == Cause::Removed && input.view.members.is_empty() => etcd
             .installation
             .repair_step(
@@ -514,10 +535,10 @@ fn closed_peer_port(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause
     let change = etcd
         .installation
         .by_owner("put that address into --listen-peer-urls", "give the host that address again");
-    Some(LocalCause::new(
-        format!("cannot join: it does not listen at its peer URL {url}"),
-        NextStep::from("save a snapshot if it responds").then(format!("then {change}, and restart it")),
-    ))
+    let text = format!("cannot join: it does not listen at its peer URL {url}");
+    let next =
+        NextStep::from("save a snapshot if it responds").then(format!("then {change}, and restart it"));
+    Some(LocalCause::new(text, next).with_settings(&["listen-peer-urls"]))
 }
 
 /// etcd reads the file for each connection, so a new certificate needs no restart.
@@ -536,9 +557,7 @@ fn peer_certificate_problem(input: &Evidence<'_>, file: &CertificateFile) -> Opt
     Some(LocalCause::new(text, next))
 }
 
-/// Returns the words after the name of the member, and the next step, if the settings show why it is not
-/// healthy.
-fn describe_settings_cause(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<(String, NextStep)> {
+fn settings_cause(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
     let pending = &etcd.settings.pending;
     let listeners = etcd.settings.settings.urls("listen-client-urls");
     let serves_stored_url = etcd.client_url.as_ref().is_some_and(|url| is_served(url, &listeners));
@@ -550,7 +569,14 @@ fn describe_settings_cause(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Opti
             next = next.after("check that its new directory has the data that you want");
         }
         let is_reached = evidence.row_of(etcd)?.state.is_responding();
-        return (!is_reached).then(|| ("still runs with its former settings, at another URL".into(), next));
+        let cause = LocalCause::new("still runs with its former settings, at another URL", next);
+        return (!is_reached).then(|| cause.with_settings(&["listen-client-urls"]));
     }
-    identity::describe_new_address(evidence, etcd).or_else(|| tls::describe_peer_problem(evidence, etcd))
+    if let Some((text, next)) = identity::describe_new_address(evidence, etcd) {
+        return Some(
+            LocalCause::new(text, next).with_settings(&["initial-advertise-peer-urls", "listen-peer-urls"]),
+        );
+    }
+    let (setting, text, next) = tls::describe_peer_problem(evidence, etcd)?;
+    Some(LocalCause::new(text, next).with_settings(&[setting]))
 }

@@ -6,6 +6,7 @@ use itertools::Itertools;
 use jiff::Timestamp;
 
 use super::member_down;
+use crate::advice::causes::CauseKind;
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
@@ -14,6 +15,7 @@ use crate::diagnose::log::{JudgedLog, is_lost_peer};
 use crate::diagnose::readings::MAX_QUICK_RESTARTS;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::host::pods::PodReport;
+use crate::model::log::entry::EntryLevel;
 use crate::model::log::{Cause, LogEvent, LogReport};
 use crate::model::units::{age, time_between};
 use crate::model::{ClusterView, MemberState, Severity, sentence};
@@ -31,6 +33,8 @@ pub const RULES: &[Rule] = &[Rule {
 }];
 
 const MIN_RUNS: u64 = 3;
+/// The error that has ended etcd, and the one before it.
+const MAX_ERRORS: usize = 2;
 const MAX_STOPPED_RUN: Duration = Duration::from_secs(600);
 const MAX_CRASHED_RUN: Duration = Duration::from_secs(3_600);
 /// From the third restart in a row on, the kubelet waits 20 s or more.
@@ -251,15 +255,40 @@ fn restart_loops(input: &Evidence<'_>, found: &mut FindingCollector) {
         let of_supervisor =
             groups.find(|group| matches!(group.cause, Some(Cause::Killed | Cause::StartTimesOut)));
         f.extend_evidence(of_supervisor.map(|group| format!("{}: {}", group.total, group.quote)));
-        if runs[0].end == Some(RunEnd::Failed)
+        if runs[0].end == Some(RunEnd::Killed) && log.is_out_of_memory(&runs[0]) {
+            f.cause = Some(Cause::OutOfMemory);
+        } else if runs[0].end == Some(RunEnd::Failed)
             && let Some(error) = &log.report.last_failure
         {
-            f.add_evidence(format!("last error: {}", error.quote));
+            f.cause = error.known;
+            f.observations.push(sentence!("last error: {}", &error.quote));
         }
         f.extend_evidence(
             log.pod().iter().flat_map(|pod| &pod.events).map(|event| format!("event: {event}")),
         );
     }
+}
+
+/// Adds the last errors before the newest start to a finding about restarts, and the steps for their cause.
+pub fn add_errors_before_start(log: &JudgedLog<'_>, finding: &mut Finding) {
+    let mut starts = log.report.times_of(LogEvent::Started).rev();
+    let (Some(start), Some(earlier)) = (starts.next(), starts.next()) else { return };
+    let errors = log.report.last_entries(|entry| {
+        let is_error = match entry.cause {
+            _ if entry.level == EntryLevel::Fatal => true,
+            Some(cause) => matches!(cause.row().kind, CauseKind::Exit | CauseKind::Lasting),
+            None => false,
+        };
+        is_error && (earlier..=start).contains(&entry.last_at)
+    });
+    // A stop by a signal has no error.
+    if errors.iter().all(|entry| entry.level != EntryLevel::Fatal) {
+        return;
+    }
+    let last = &errors[errors.len().saturating_sub(MAX_ERRORS)..];
+    finding.observations.extend(last.iter().map(|entry| sentence!("before its last start: {}", &entry.text)));
+    let known = last.iter().filter_map(|entry| entry.cause).rfind(|cause| *cause != Cause::Internal);
+    finding.next = log.advise(known.unwrap_or(Cause::Internal));
 }
 
 fn explains(cause: &Finding, effect: &Finding, view: &ClusterView) -> bool {

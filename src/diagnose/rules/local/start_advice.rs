@@ -1,15 +1,17 @@
 //! Fits the advice for an etcd that does not start to the files of its host.
 
+use std::net::SocketAddr;
+use std::path::Path;
+
 use itertools::Itertools;
 
-use crate::advice::causes::Remedy;
 use crate::advice::next_step::{FixedStep, Means, NextStep};
 use crate::model::endpoint::Address;
 use crate::model::host::WAL_SEGMENT;
 use crate::model::host::local_etcd::{DeniedFile, LocalEtcd};
 use crate::model::log::{Cause, LogError};
 use crate::model::text::quoted_path;
-use crate::model::{ClusterView, Endpoint, Part};
+use crate::model::{ClusterView, Endpoint};
 
 const FREE_INODES: &str =
     "delete small files on that disk, but none in the data directory: it has no free inode";
@@ -68,18 +70,16 @@ pub fn ask_other_hosts(view: &ClusterView, etcd: &LocalEtcd) -> Option<NextStep>
 
 /// Adapts the general advice for a logged error.
 /// The error can be of an earlier run, and the user may have repaired its cause since.
-pub fn fit_to_host(advice: NextStep, etcd: &LocalEtcd, cause: Cause, quote: &str) -> NextStep {
+pub fn fit_to_host(advice: NextStep, etcd: &LocalEtcd, cause: Cause) -> NextStep {
     let (advice, may_be_repaired) = match cause {
         Cause::DiskFull if etcd.lacks_inodes => (FREE_INODES.into(), false),
         Cause::DiskFull => {
             (etcd.advise_on_restore_directory().unwrap_or(advice), etcd.disk_free >= Some(WAL_SEGMENT))
         }
         // The program that has the port or the lock now may be the new etcd.
-        Cause::PortInUse | Cause::DataInUse => {
-            (with_setting_places(advice, etcd, cause, quote), etcd.blocker.is_none())
-        }
+        Cause::PortInUse | Cause::DataInUse => (advice, etcd.blocker.is_none()),
         Cause::QuotaFull => (etcd.installation.no_space_exit_advice().unwrap_or(advice), false),
-        _ => (with_setting_places(advice, etcd, cause, quote), false),
+        _ => (advice, false),
     };
     if may_be_repaired && etcd.has_process {
         return advice
@@ -89,34 +89,20 @@ pub fn fit_to_host(advice: NextStep, etcd: &LocalEtcd, cause: Cause, quote: &str
     advice
 }
 
-/// Writes each flag as the user has written it, and adds the files to edit.
-fn with_setting_places(advice: NextStep, etcd: &LocalEtcd, cause: Cause, quote: &str) -> NextStep {
-    let places = &etcd.setting_places;
-    let place_of = |flag: &str| places.iter().find(|place| place.name == flag);
-    let mut files = advice.flags().filter_map(place_of).map(|place| &place.file).collect_vec();
-    let advice = advice.map_parts(|part| match &part {
-        Part::Flag(flag) => {
-            place_of(flag).map_or(part.clone(), |place| Part::Words(place.spelling.to_string()))
-        }
-        _ => part,
+/// Returns the settings whose name, path or address is in an error.
+pub fn settings_in_error(etcd: &LocalEtcd, error: &LogError) -> Vec<String> {
+    let named = etcd.settings.files.places.iter().filter(|place| {
+        let value = place.value.as_ref().map_or("", |value| value.raw());
+        error.words().any(|word| match word.strip_prefix('-') {
+            Some(flag) => flag.trim_start_matches('-') == place.name,
+            None if value.starts_with('/') && Path::new(word).starts_with(value) => true,
+            None if word.parse::<SocketAddr>().is_ok() => {
+                place.name.starts_with("listen-") && value.split(',').any(|url| url.ends_with(word))
+            }
+            None => word.starts_with("ETCD_") && word == place.spelling.raw(),
+        })
     });
-    let is_of_settings = matches!(cause.row().remedy, Remedy::Flags { .. })
-        || matches!(
-            cause,
-            Cause::UnknownFlag | Cause::InvalidSetting | Cause::FlagAndVariable | Cause::MissingFile
-        );
-    if files.is_empty() && is_of_settings {
-        let quoted = places.iter().filter(|place| quote.contains(&format!("-{}", place.name)));
-        files.extend(quoted.map(|place| &place.file));
-        if files.is_empty() {
-            files.extend(places.iter().map(|place| &place.file));
-        }
-    }
-    if files.is_empty() {
-        return advice;
-    }
-    advice
-        .then(format!("find these settings in {}", files.iter().map(ToString::to_string).unique().join(", ")))
+    named.map(|place| place.name.clone()).collect()
 }
 
 #[cfg(test)]
@@ -137,7 +123,7 @@ mod tests {
             (Cause::UnknownFlag, true, None, false),
         ] {
             let etcd = LocalEtcd { has_process, disk_free, ..LocalEtcd::default() };
-            let advice = fit_to_host("repair it".into(), &etcd, cause, "");
+            let advice = fit_to_host("repair it".into(), &etcd, cause);
             assert_eq!(advice.steps()[0].text != "repair it", waits, "{cause:?}: {advice}");
         }
     }
@@ -146,7 +132,7 @@ mod tests {
     fn only_a_built_in_etcd_runs_alone_after_an_exit_with_nospace() {
         let advise = |kind: InstallationKind| {
             let etcd = LocalEtcd { installation: kind.into(), ..LocalEtcd::default() };
-            fit_to_host("repair it".into(), &etcd, Cause::QuotaFull, "").to_string()
+            fit_to_host("repair it".into(), &etcd, Cause::QuotaFull).to_string()
         };
         assert!(
             advise(InstallationKind::K3s)

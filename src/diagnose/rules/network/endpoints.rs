@@ -20,6 +20,7 @@ pub const RULES: &[Rule] = &[
             each of them through it.",
         past: Past::Sentence("an endpoint was a proxy or a load balancer"),
         find: shared_endpoints,
+        settings: &["advertise-client-urls"],
         explains: |_, effect, _| matches!(effect.key.rule, RuleId::MemberOutOfReach | RuleId::MetricsMissing),
         ..Rule::DEFAULT
     },

@@ -23,6 +23,7 @@ pub const RULES: &[Rule] = &[
             certificate needs no restart.",
         past: Past::OfMembers("had a wrong peer certificate"),
         find: wrong_certificates,
+        settings: &["peer-cert-file"],
         role: Some(OutageRole::PeerCause),
         layer: Some(Layer::Process),
         explains: |cause, effect, _| explains(cause, effect, RuleId::CertificateExpires),
@@ -144,6 +145,9 @@ fn closed_ports(input: &Evidence<'_>, found: &mut FindingCollector) {
         let f = add(found, view, &closed, line, next);
         // A dead route gives timeouts and errors in turn, and its finding must stay the same one.
         f.key.subject = (group.len() < closed.len()).then(|| state.to_string());
+        if group.iter().any(|(_, probe)| probe.is_own) {
+            f.settings.push("listen-peer-urls".into());
+        }
         f.cause = (state == PortState::UnknownName).then_some(Cause::PeerNameUnknown);
     }
 }

@@ -58,7 +58,8 @@ pub fn find_cause(evidence: &ClusterEvidence, m: &MemberView) -> Option<(String,
 fn exit_cause(evidence: &ClusterEvidence, m: &MemberView, report: &PodReport) -> Option<(String, NextStep)> {
     let exit = report.last_exit.as_ref()?;
     if exit.reason.raw() == "OOMKilled" {
-        return Some(("etcd was OOM-killed".into(), more_memory_advice()));
+        let limit = report.memory_limit.as_ref().map(|limit| format!(" (limits.memory={limit} in its pod)"));
+        return Some((format!("etcd was OOM-killed{}", limit.unwrap_or_default()), more_memory_advice()));
     }
     let log = report.log.as_ref();
     if let Some(error) = log.and_then(|log| log.exit_error.as_ref()) {

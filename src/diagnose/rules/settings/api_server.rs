@@ -54,5 +54,8 @@ pub fn cannot_connect(input: &Evidence<'_>, found: &mut FindingCollector) {
                 | ApiServerProblem::File("cert-file", _)
         );
     let f = found.add(if may_work { Severity::Note } else { Severity::Warning }, row.id, line, next);
+    if matches!(problem, ApiServerProblem::NoListener | ApiServerProblem::OtherScheme) {
+        f.settings.push("listen-client-urls".into());
+    }
     f.add_evidence(format!("--etcd-servers in {source} has {url}; etcd listens at {served}"));
 }

@@ -56,6 +56,7 @@ impl ConfiguredMember<'_> {
         let f = found.add(severity, self.row.id, line, next);
         f.members = vec![MemberKey::of(self.row)];
         f.key.subject = names.first().map(ToString::to_string);
+        f.settings = names.iter().map(ToString::to_string).collect();
         f.extend_evidence(names.iter().map(|name| match self.settings.values.get(name) {
             Some(value) => format!("--{name} is {value}"),
             None => format!("setting: --{name}"),

@@ -35,8 +35,11 @@ pub fn problems(input: &Evidence<'_>, found: &mut FindingCollector) {
     found.join_common(input.view);
 }
 
-/// Returns the cause and the next step for a member that runs and finds no leader.
-pub fn describe_peer_problem(view: &ClusterView, etcd: &LocalEtcd) -> Option<(String, NextStep)> {
+/// Returns the setting, the cause and the next step for a member that runs and finds no leader.
+pub fn describe_peer_problem(
+    view: &ClusterView,
+    etcd: &LocalEtcd,
+) -> Option<(&'static str, String, NextStep)> {
     let is_waiting =
         matches!(view.row_of(etcd)?.state, MemberState::NoLeader | MemberState::Hung | MemberState::Starting);
     // `local/member_down.rs` finds a missing address, also for a distribution.
@@ -47,7 +50,7 @@ pub fn describe_peer_problem(view: &ClusterView, etcd: &LocalEtcd) -> Option<(St
     let (setting, problem) = problems.find(|(setting, _)| setting.starts_with("peer-"))?;
     let (text, next) = describe(problem);
     (is_waiting && view.member_count() != 1)
-        .then(|| (format!("cannot join: --{setting} {text}"), next.into()))
+        .then(|| (*setting, format!("cannot join: --{setting} {text}"), next.into()))
 }
 
 pub fn describe(problem: &TlsProblem) -> (String, &'static str) {

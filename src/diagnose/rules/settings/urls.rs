@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use itertools::Itertools;
 
 use super::configured::{ConfiguredMember, configured_members, is_served};
+use super::proxy::check_proxy;
 use crate::advice::next_step::{FixedStep, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::rules::rule::FindingCollector;
@@ -82,6 +83,7 @@ pub fn unusable(input: &Evidence<'_>, found: &mut FindingCollector) {
         check_client_url(&m, found);
     }
     check_local_urls(input.view, found);
+    check_proxy(input.view, found);
     found.join_common(input.view);
 }
 
@@ -167,7 +169,9 @@ fn check_local_urls(evidence: &ClusterEvidence, found: &mut FindingCollector) {
         .then("check that --listen-client-urls covers them")
         .then("restart one member at a time");
     let line = sentence!("etcd{} advertises {urls}, which other hosts cannot use", place);
-    found.add(Severity::Note, None, line, next).key.subject = Some("advertise-client-urls".into());
+    let f = found.add(Severity::Note, None, line, next);
+    f.key.subject = Some("advertise-client-urls".into());
+    f.settings.push("advertise-client-urls".into());
 }
 
 fn check_client_url(m: &ConfiguredMember<'_>, found: &mut FindingCollector) {

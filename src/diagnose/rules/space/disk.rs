@@ -8,6 +8,7 @@ use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, has_unhealthy_m
 use crate::model::host::WAL_SEGMENT;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::log::Cause;
+use crate::model::member::DefragmentationSpace;
 use crate::model::{Bytes, Part, Severity, sentence};
 
 pub const RULES: &[Rule] = &[Rule {
@@ -16,6 +17,7 @@ pub const RULES: &[Rule] = &[Rule {
         exits when it cannot write. A defragmentation first copies what is in use into a second file.",
     past: Past::OfMembers("had little free disk space"),
     find: disk_space,
+    settings: &["data-dir", "wal-dir"],
     is_hidden: |f, input| input.history.is_in_maintenance() || has_unhealthy_member(f, input),
     is_measured: |f, input| involved_members(f, input.view).iter().all(|m| input.view.data_disk(m).is_some()),
     hazard: Some((Hazard::FullDisk, Severity::Critical)),
@@ -42,7 +44,7 @@ fn disk_space(input: &Evidence<'_>, found: &mut FindingCollector) {
         }
         // During a defragmentation the member does not respond, and the copy already takes its space.
         let is_settled = m.state.is_responding() && !input.history.is_in_maintenance();
-        let needed = m.space_to_defragment().filter(|needed| is_settled && disk.free < *needed);
+        let needed = m.space_to_defragment().filter(|needed| is_settled && disk.free < needed.total());
         let space = match needed {
             Some(needed) => sentence!("{} free, and a defragmentation needs {needed}", Part::VALUE),
             None if disk.free < LOW_SPACE => sentence!("only {} free", Part::VALUE),
@@ -50,7 +52,7 @@ fn disk_space(input: &Evidence<'_>, found: &mut FindingCollector) {
         };
         let f = found.add(severity(disk.free), m.id, sentence!("the disk of {} has {}", m, space), next);
         f.past_statement = sentence!("the disk of {} had only {} free", m, Part::VALUE);
-        f.measurement = Some(measure(disk.free, needed.unwrap_or(LOW_SPACE)));
+        f.measurement = Some(measure(disk.free, needed.map_or(LOW_SPACE, DefragmentationSpace::total)));
         f.cause = Some(Cause::DiskFull);
         f.add_evidence(format!("{} of {} are free", disk.free, disk.size));
     }

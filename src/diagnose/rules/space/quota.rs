@@ -35,6 +35,8 @@ const ALARM: Rule = Rule {
     ..Rule::DEFAULT
 };
 
+const QUOTA_SETTINGS: &[&str] = &["quota-backend-bytes", "auto-compaction-retention"];
+
 pub const RULES: &[Rule] = &[
     Rule {
         id: RuleId::AlarmCorrupt,
@@ -56,6 +58,7 @@ pub const RULES: &[Rule] = &[
         past: Past::Sentence("NOSPACE was raised"),
         pane: Pane::Sizes(PercentOfQuota(100)),
         find: no_space,
+        settings: QUOTA_SETTINGS,
         kind: FindingKind::Alarm(AlarmKind::NoSpace),
         explains: no_space_explains,
         ..ALARM
@@ -69,6 +72,7 @@ pub const RULES: &[Rule] = &[
         past: Past::Sentence("the db was near its quota"),
         pane: Pane::Sizes(PercentOfQuota(QUOTA_WARNING)),
         find: quota,
+        settings: QUOTA_SETTINGS,
         is_hidden: is_hidden_by_alarm,
         ..Rule::DEFAULT
     },
@@ -79,6 +83,7 @@ pub const RULES: &[Rule] = &[
             at its start. Above 8 GiB, a start, a snapshot and a defragmentation take long.",
         past: Past::Sentence("the quotas differed"),
         find: quota_settings,
+        settings: &["quota-backend-bytes"],
         is_about_setup: true,
         has_restart_that_can_wait: |_, _| true,
         ..Rule::DEFAULT
@@ -92,6 +97,7 @@ pub const RULES: &[Rule] = &[
         onset: Onset::Delayed,
         pane: Pane::Sizes(PercentOfQuota(100)),
         find: quota_soon,
+        settings: QUOTA_SETTINGS,
         explains: |_, effect, _| is_write_load(effect),
         is_hidden: is_hidden_by_alarm,
         ..Rule::DEFAULT

@@ -22,6 +22,7 @@ pub const RULES: &[Rule] = &[Rule {
     past: Past::Sentence("old revisions were not compacted"),
     pane: Pane::Sizes(SizeThreshold::None),
     find: pile_up,
+    settings: &["auto-compaction-mode", "auto-compaction-retention"],
     // Without its steps, NOSPACE would return after the recovery.
     keeps_steps: true,
     is_measured: |_, input| input.kept_revisions().is_some(),

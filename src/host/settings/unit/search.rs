@@ -24,6 +24,12 @@ pub(crate) fn find_unit(host: &HostFiles) -> Option<ServiceUnit<'_>> {
     }
 }
 
+/// Returns the system unit in which a process runs. `cgroups` is the text of `/proc/PID/cgroup`.
+pub(crate) fn unit_of_cgroup<'a>(host: &'a HostFiles, cgroups: &str) -> Option<ServiceUnit<'a>> {
+    let name = cgroups.lines().find_map(|line| line.rsplit('/').next()?.strip_suffix(".service"))?;
+    ServiceUnit::read(host, name).filter(|unit| unit.has_cgroup(cgroups))
+}
+
 /// The unit of the main etcd is first.
 pub(crate) fn member_units(host: &HostFiles) -> impl Iterator<Item = ServiceUnit<'_>> {
     let names = if host.path("/") == Path::new("/") { recall_or_search(host) } else { search(host) };

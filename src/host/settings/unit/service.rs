@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use itertools::Itertools;
 
 use super::command::{CommandReader, StartedProgram};
-use super::syntax::{join_lines, parse_variables, split_words, values_of};
-use crate::advice::installation::supervisor::{DEFAULT_UNIT, UNIT_DIRECTORIES};
+use super::syntax::{join_lines, parse_variables, split_words, unit_variables, values_of};
+use crate::advice::installation::supervisor::{CONTROL_DIRECTORIES, DEFAULT_UNIT, UNIT_DIRECTORIES};
 use crate::host::files::{HostFiles, has_extension, is_absent, responding_entries};
 use crate::host::settings::reader::{EtcdSettings, SettingsError, Variables, has_variable};
 use crate::os::PathRule;
@@ -48,6 +48,21 @@ impl<'a> ServiceUnit<'a> {
 
     pub(super) fn values(&self, key: &str) -> Vec<String> {
         values_of(&self.text, key).into_iter().map(str::to_owned).collect()
+    }
+
+    /// Returns the value and the file of a limit such as `CPUQuota`, for the unit and for each slice above it.
+    pub(crate) fn limits(&self, key: &str) -> Vec<(String, PathBuf)> {
+        let slice = self.values("Slice").pop().unwrap_or_else(|| "system.slice".into());
+        let mut limits = Vec::from_iter(find_limit(self.host, &self.files, key));
+        // `a-b.slice` is in `a.slice`.
+        let parents = slice.rmatch_indices('-').map(|(end, _)| format!("{}.slice", &slice[..end]));
+        for name in [slice.clone()].into_iter().chain(parents) {
+            let mut paths = UNIT_DIRECTORIES.iter().map(|directory| Path::new(directory).join(&name));
+            let mut files = Vec::from_iter(paths.find(|path| self.host.exists(path)));
+            files.extend(find_drop_ins(self.host, &[name]));
+            limits.extend(find_limit(self.host, &files, key));
+        }
+        limits
     }
 
     /// With the usual name, root has said what the unit is for, also if its command cannot be followed.
@@ -142,9 +157,7 @@ impl<'a> ServiceUnit<'a> {
     }
 
     pub(crate) fn environment(&self) -> Result<Variables, SettingsError> {
-        let assignments = values_of(&self.text, "Environment").into_iter().flat_map(split_words);
-        let mut environment: Variables =
-            assignments.filter_map(|word| word.splitn(2, '=').map(str::to_owned).next_tuple()).collect();
+        let mut environment = unit_variables(&self.text, "Environment");
         for file in self.environment_files() {
             let text = self.host.read(&file).map_err(SettingsError::unreadable(&file))?;
             environment.extend(parse_variables(&text));
@@ -157,9 +170,20 @@ fn is_computed(settings: &EtcdSettings) -> bool {
     settings.names().any(|name| settings.get(name).is_some_and(has_variable))
 }
 
+/// The last assignment counts, and an empty one removes the limit.
+fn find_limit(host: &HostFiles, files: &[PathBuf], key: &str) -> Option<(String, PathBuf)> {
+    let last = files.iter().rev().find_map(|file| {
+        let text = host.read(file).ok()?;
+        let mut assignments = text.lines().filter_map(|line| line.split_once('='));
+        let (_, value) = assignments.rfind(|(name, _)| name.trim() == key)?;
+        Some((value.trim().to_owned(), file.clone()))
+    });
+    last.filter(|(value, _)| !value.is_empty() && value != "infinity")
+}
+
 fn find_drop_ins(host: &HostFiles, names: &[String]) -> Vec<PathBuf> {
     let mut drop_ins = BTreeMap::new();
-    for (parent, name) in UNIT_DIRECTORIES.iter().cartesian_product(names) {
+    for (parent, name) in CONTROL_DIRECTORIES.iter().chain(&UNIT_DIRECTORIES).cartesian_product(names) {
         let directory = Path::new(parent).join(format!("{name}.d"));
         for file in responding_entries(&host.path(&directory)).filter(|f| has_extension(f, "conf")) {
             let name = file.file_name().unwrap_or_default();

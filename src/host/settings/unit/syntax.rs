@@ -11,6 +11,12 @@ pub(super) fn values_of<'a>(text: &'a str, key: &str) -> Vec<&'a str> {
     values.rsplit(|value| value.is_empty()).next().unwrap_or_default().to_vec()
 }
 
+/// Reads the variables of a key such as `Environment`.
+pub(super) fn unit_variables(text: &str, key: &str) -> Variables {
+    let assignments = values_of(text, key).into_iter().flat_map(split_words);
+    assignments.filter_map(|word| word.splitn(2, '=').map(str::to_owned).next_tuple()).collect()
+}
+
 /// Reads the `NAME=value` lines of an environment file.
 /// It accepts `export`, because init scripts read the same files.
 pub(crate) fn parse_variables(text: &str) -> Variables {

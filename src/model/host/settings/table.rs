@@ -24,6 +24,7 @@ pub const SETTINGS: &[(&str, Treatment)] = &[
     ("initial-cluster initial-cluster-token", Compared("the cluster id of a member that runs alone. Other \
         differences from the member list are normal")),
     ("force-new-cluster", Compared("the number of members")),
+    ("unsafe-no-fsync", Compared("its default: any other value risks the data")),
     ("heartbeat-interval election-timeout", Compared("the round trips to the other members")),
     ("quota-backend-bytes", Compared("the quota in use, that of the other members, and the size of the disk")),
     ("auto-compaction-mode auto-compaction-retention", Compared("the kept revisions, the quota, and the \
@@ -68,7 +69,7 @@ pub const SETTINGS: &[(&str, Treatment)] = &[
         initial-election-tick-advance max-snapshots max-wals memory-mlock pre-vote \
         self-signed-cert-validity snapshot-catchup-entries snapshot-count socket-reuse-address \
         socket-reuse-port stop-grpc-service-on-defrag strict-reconfig-check \
-        txn-mode-write-with-shared-buffer unsafe-no-fsync watch-progress-notify-interval",
+        txn-mode-write-with-shared-buffer watch-progress-notify-interval",
         Skipped("tune the process, and etcd stores no second value for them")),
 ];
 

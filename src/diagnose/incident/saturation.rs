@@ -1,0 +1,55 @@
+//! A saturated resource of a host is a note while it harms no client, and a warning while requests are slow.
+
+use std::time::Duration;
+
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::{Finding, Layer, MemberKey};
+use crate::model::log::entry::SlowRequests;
+use crate::model::units::time_between;
+use crate::model::{MemberView, Severity};
+
+/// A log is read every 30 s.
+const MAX_REQUEST_AGE: Duration = Duration::from_secs(60);
+/// Fewer slow requests are a hiccup.
+const MIN_SLOW_REQUESTS: u64 = 3;
+
+/// It runs before the tracker, so that such a warning has a start and an end like any other.
+pub(in crate::diagnose) fn raise_saturation(input: &Evidence<'_>, found: &mut [Finding]) {
+    for index in 0..found.len() {
+        if is_harmful(input, &found[index], found) {
+            let finding = &mut found[index];
+            finding.severity = Severity::Warning;
+            finding.explains_up_to = Some(Severity::Critical);
+            finding.can_wait = false;
+        }
+    }
+}
+
+fn is_harmful(input: &Evidence<'_>, note: &Finding, all: &[Finding]) -> bool {
+    if note.is_problem() || !note.life.is_lasting() {
+        return false;
+    }
+    let Some(signal) = input.signal_of(note).filter(|signal| signal.is_saturation()) else { return false };
+    // At this level, each request waits.
+    let is_stall = note.measurement.zip(signal.stall).is_some_and(|(now, stall)| now.value >= stall);
+    let has_symptom = all.iter().any(|f| {
+        f.is_problem()
+            && f.life.is_lasting()
+            && f.has_own_times()
+            && (f.rule().is_symptom)(f, input)
+            && f.is_about_any(&note.members)
+    });
+    is_stall || has_symptom || note.rows(input.view).into_iter().any(|m| has_slow_requests(input, m))
+}
+
+fn has_slow_requests(input: &Evidence<'_>, m: &MemberView) -> bool {
+    let is_measured = input.signals.iter().any(|reading| {
+        // All requests wait for the leader.
+        let is_near = reading.member == MemberKey::of(m) || m.id == input.view.leader;
+        let is_delay = reading.signal.layer == Layer::Requests && reading.signal.can_delay;
+        is_near && is_delay && reading.problem.as_ref().is_some_and(|problem| problem.life.is_lasting())
+    });
+    let logged = input.view.log_of(m).into_iter().flat_map(|log| &log.slow_requests);
+    let recent = logged.filter(|part| time_between(part.last_at, input.view.at) <= MAX_REQUEST_AGE);
+    is_measured || recent.map(SlowRequests::count).sum::<u64>() >= MIN_SLOW_REQUESTS
+}

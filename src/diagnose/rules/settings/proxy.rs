@@ -1,0 +1,113 @@
+//! The HTTP proxy in the environment of etcd, against the peer URLs of the other members.
+
+use std::net::IpAddr;
+
+use itertools::Itertools;
+
+use crate::advice::next_step::NextStep;
+use crate::diagnose::finding::MemberKey;
+use crate::diagnose::rules::rule::{FindingCollector, local_member};
+use crate::model::endpoint::{Transport, parse_urls};
+use crate::model::host::local_etcd::LocalEtcd;
+use crate::model::log::Cause;
+use crate::model::text::printable;
+use crate::model::{ClusterEvidence, ClusterView, Endpoint, Severity, sentence};
+
+pub fn check_proxy(view: &ClusterEvidence, found: &mut FindingCollector) {
+    let Some((etcd, row)) = view.local_row() else { return };
+    let Some((text, next)) = describe_proxy(view, etcd) else { return };
+    // A proxy can also let the requests pass.
+    let severity = if row.may_wait_for_peers() { Severity::Warning } else { Severity::Note };
+    let f = found.add(severity, row.id, sentence!("{} {text}", local_member(view, etcd)), next);
+    f.members = vec![MemberKey::of(row)];
+    f.key.subject = Some("proxy".into());
+    f.cause = Some(Cause::PeerProxy);
+    f.can_wait = row.state.is_healthy();
+}
+
+/// Returns the words after the name of the member, and the next step, if a proxy applies to a peer.
+pub fn describe_proxy(view: &ClusterView, etcd: &LocalEtcd) -> Option<(String, NextStep)> {
+    let files = &etcd.settings.files;
+    let no_proxy = files.place_of("NO_PROXY");
+    let exceptions = no_proxy.and_then(|place| place.value.as_ref()).map_or("", |value| value.raw());
+    // Only the kubelet or a shell knows such a value.
+    if exceptions.contains('$') {
+        return None;
+    }
+    let own = view.row_of(etcd);
+    let others = view.members.iter().filter(|m| Some(*m) != own);
+    let mut urls = others.flat_map(|m| m.peer_urls.clone()).collect_vec();
+    if view.member_count() == 0 {
+        urls.clone_from(&etcd.initial_peer_urls);
+    }
+    urls.retain(|url| !etcd.peer_urls.contains(url));
+    let mut peers = parse_urls(&urls);
+    let proxy_of = |url: &Endpoint| {
+        files.place_of(if url.transport() == Transport::Plain { "HTTP_PROXY" } else { "HTTPS_PROXY" })
+    };
+    peers.retain(|url| proxy_of(url).is_some() && !is_exempt(url, exceptions));
+    let proxy = proxy_of(peers.first()?)?;
+    let hosts = peers.iter().map(|url| printable(url.host())).unique().join(",");
+    let list = match no_proxy {
+        Some(place) => format!("{}{}", place.spelling, place.location()),
+        None => format!("NO_PROXY{}", proxy.location()),
+    };
+    let next = NextStep::from(format!("add {hosts} to {list}, or remove {}", proxy.spelling))
+        .then("restart etcd, on one member at a time");
+    let address = proxy.value.as_ref().unwrap_or(&proxy.spelling);
+    Some((format!("sends to its peers through the proxy {address}"), next))
+}
+
+/// Returns whether Go connects directly (`useProxy` in `golang.org/x/net/http/httpproxy`).
+fn is_exempt(url: &Endpoint, no_proxy: &str) -> bool {
+    let host = url.host().to_lowercase();
+    let address = host.parse::<IpAddr>().ok();
+    let port = format!(":{}", url.tcp_port().unwrap_or_default());
+    url.is_loopback()
+        || no_proxy.to_lowercase().split(',').map(str::trim).any(|entry| {
+            let name = entry.strip_suffix(&port).unwrap_or(entry).trim_matches(['[', ']']);
+            match (address, entry.split_once('/')) {
+                _ if entry == "*" => true,
+                (Some(address), Some((network, bits))) => is_in_network(address, network, bits) == Some(true),
+                (Some(address), None) => name.parse() == Ok(address),
+                (None, _) if name.starts_with('.') || name.starts_with("*.") => {
+                    host.ends_with(name.trim_start_matches('*'))
+                }
+                (None, _) => host == name || !name.is_empty() && host.ends_with(&format!(".{name}")),
+            }
+        })
+}
+
+fn is_in_network(address: IpAddr, network: &str, bits: &str) -> Option<bool> {
+    let common_bits = match (address, network.parse::<IpAddr>().ok()?) {
+        (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
+        (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
+        _ => return None,
+    };
+    Some(common_bits >= bits.parse::<u32>().ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_proxy_is_read_as_go_reads_it() {
+        for (host, exempting, others) in [
+            ("10.0.0.2", "*|a, 10.0.0.2|10.0.0.2:2380|10.0.0.0/24", "|10.0.0.*|.2|10.0.0.2:2379|10.0.1.0/24"),
+            ("[fd00::2]", "fd00::2|[fd00::2]:2380|fd00::/64", "fd00::3|10.0.0.0/0"),
+            (
+                "m2.Example.org",
+                "example.org|.EXAMPLE.org|*.org|m2.example.org:2380",
+                "|m2|ample.org|.m2.example.org",
+            ),
+        ] {
+            let url = Endpoint::parse(&format!("https://{host}:2380")).unwrap();
+            for (lists, expected) in [(exempting, true), (others, false)] {
+                for list in lists.split('|') {
+                    assert_eq!(is_exempt(&url, list), expected, "{host}, {list}");
+                }
+            }
+        }
+    }
+}
