@@ -8,7 +8,7 @@ use serde::Deserialize;
 use super::installation::Procedure;
 use super::next_step::NextStep;
 use crate::model::installation::Installation;
-use crate::model::log::entry::LogEntry;
+use crate::model::log::entry::{EntryLevel, LogEntry};
 use crate::model::log::{Cause, WarningGroup};
 use crate::model::{NamedMember, Part, Sentence, Severity, sentence};
 
@@ -161,6 +161,13 @@ impl Remedy {
 }
 
 impl LogEntry {
+    /// Returns whether this line ends etcd, or reports a failure that can end it.
+    pub(crate) fn is_failure(&self) -> bool {
+        let can_end =
+            |cause: Cause| cause.row().kind == CauseKind::Exit || cause == Cause::DefragmentationFails;
+        self.level == EntryLevel::Fatal || self.cause.is_some_and(can_end)
+    }
+
     /// Returns a text such as `its disk is slow`. It is empty for a message that is not in the table.
     pub fn meaning(&self) -> &'static str {
         match self.cause {

@@ -57,6 +57,7 @@ pub enum RuleId {
     MetricsMissing,
     NoBackup,
     NoLeader,
+    NotDurable,
     NotRestored,
     PeerCertificateWrong,
     PeerPortClosed,

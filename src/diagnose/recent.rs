@@ -229,7 +229,7 @@ fn from_log(
             }
             (LogEvent::Started, Some(LogEvent::Started)) => "restarted after a SIGKILL or a crash",
             (LogEvent::Started, _) => "started",
-            (LogEvent::Failed, _) => &describe_exit(log, at),
+            (LogEvent::Failed, _) => "exited with an error",
             (LogEvent::LeaderLost | LogEvent::LeaderMoved, _) if is_near_start(evidence, None, at) => "",
             (LogEvent::LeaderLost, Some(LogEvent::Started) | None) if !is_near_move => "lost its leader",
             (LogEvent::LeaderMoved, _) => "took part in a leader transfer",
@@ -239,8 +239,15 @@ fn from_log(
         if matches!(event, LogEvent::Started | LogEvent::Stopped | LogEvent::Failed) {
             end = Some(event);
         }
+        let with_error = match event {
+            LogEvent::Failed => {
+                logged_failure(log, at, EntryLevel::Fatal).map(|error| format!("{text}: {error}"))
+            }
+            LogEvent::DefragmentationFailed => logged_failure(log, at, EntryLevel::Warning),
+            _ => None,
+        };
         if !text.is_empty() {
-            events.push(RecentEvent::new(at, m.label(), text.into()));
+            events.push(RecentEvent::new(at, m.label(), with_error.unwrap_or_else(|| text.into())));
         }
     }
     for group in &log.warnings {
@@ -272,12 +279,10 @@ fn from_log(
     events
 }
 
-fn describe_exit(log: &LogReport, at: Timestamp) -> String {
-    let mut fatal = log.entries.iter().filter(|entry| entry.level == EntryLevel::Fatal);
-    match fatal.find(|entry| (entry.first_at..=entry.last_at).contains(&at)) {
-        Some(entry) => format!("exited with an error: {}", entry.text),
-        None => "exited with an error".into(),
-    }
+/// Returns the text of the failure that etcd has logged at this time.
+fn logged_failure(log: &LogReport, at: Timestamp, level: EntryLevel) -> Option<String> {
+    let mut failures = log.entries.iter().filter(|entry| entry.level == level && entry.is_failure());
+    Some(failures.find(|entry| (entry.first_at..=entry.last_at).contains(&at))?.text.to_string())
 }
 
 /// etcd logs several lines for one lost connection. So from the returned time on, only its counter is used.

@@ -50,6 +50,7 @@ pub static RULE_GROUPS: &[RuleGroup] = &[
     RuleGroup { title: "Revisions", rules: space::revisions::RULES },
     RuleGroup { title: "Keys and writers", rules: keys::RULES },
     RuleGroup { title: "Versions", rules: versions::RULES },
+    RuleGroup { title: "Durability", rules: data::durability::RULES },
     RuleGroup { title: "Backup", rules: data::backup::RULES },
     RuleGroup { title: "Metrics", rules: network::metrics::RULES },
 ];

@@ -2,5 +2,6 @@
 
 pub mod backup;
 pub mod differences;
+pub mod durability;
 pub mod lost_data;
 pub mod split;

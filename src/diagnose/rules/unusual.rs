@@ -2,7 +2,7 @@
 
 use itertools::Itertools;
 
-use super::local::restarts::add_errors_before_start;
+use super::local::restarts::add_last_errors;
 use super::rule::{FindingCollector, Past, Rule};
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
@@ -159,7 +159,7 @@ fn add(
     if signal.name == names::STARTS
         && let Some(log) = JudgedLog::from_member(input, first)
     {
-        add_errors_before_start(&log, f);
+        add_last_errors(&log, f);
     }
     if readings.len() > 1 {
         f.evidence = readings.iter().map(|r| r.describe_with_member(view)).collect();

@@ -82,7 +82,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         past_text: "etcd started {}",
         meaning: "The clients of a member lose their connections at each restart.",
         next: &[FixedStep::advice(
-            "if you have not restarted it, look for a probe, a watchdog or a job that stops it",
+            "if you have not restarted it, look for a crash, a probe or a watchdog in its log",
         )],
         can_delay: false,
         ..ROW

@@ -132,6 +132,7 @@ fn diagnose_case(rule: RuleId) -> Vec<Finding> {
             return diagnose_sources(Sources { backup: LatestSnapshot::None, ..Sources::default() });
         }
         RuleId::NoLeader => leaderless(2),
+        RuleId::NotDurable => configured(&[("unsafe-no-fsync", "true")], |_, _| {}),
         RuleId::NotRestored => restored(Some(ClusterId(7))),
         RuleId::PeerCertificateWrong => {
             let mut view = causes::probed([MemberState::Hung; 3], [PortState::Open; 3], None);

@@ -378,12 +378,12 @@ fn busy_cpu_shows_the_busiest_calls() {
 }
 
 #[test]
-fn note_is_evidence_for_a_problem_and_not_its_cause() {
+fn saturation_is_the_cause_of_slow_requests_and_another_note_is_only_evidence() {
     type SetCause = fn(&mut ClusterEvidence, u64);
     let causes: [(&str, SetCause); 5] = [
         ("cpu_limit", |view, _| {
             change_host(view, 1, |host| {
-                host.cpu_wait = Ok(CpuWait { throttled: Some(0.9), ..CpuWait::default() });
+                host.cpu_wait = Ok(CpuWait { throttled: Some(0.5), ..CpuWait::default() });
             });
         }),
         ("swap", |view, _| {
@@ -403,6 +403,12 @@ fn note_is_evidence_for_a_problem_and_not_its_cause() {
         };
         assert_eq!(problems(&with_slow_requests(0)), [""; 0], "{name}");
         let cluster = with_slow_requests(2);
+        if ["cpu_limit", "swap"].contains(&name) {
+            let problems = problems(&cluster);
+            assert!(problems.len() == 1 && problems[0].starts_with(name), "{problems:?}");
+            assert!(!found(&cluster)[0].observations.contains(&"cause unknown".into()), "{name}");
+            continue;
+        }
         assert_eq!(problems(&cluster), ["slow_applies m2 20%"]);
         let observations = &found(&cluster)[0].observations;
         assert_eq!(observations[1], reading(&cluster, name).describe_with_member(&cluster.0));

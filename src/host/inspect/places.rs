@@ -6,6 +6,7 @@ use itertools::Itertools;
 
 use crate::host::files::HostFiles;
 use crate::host::process::procfs::HostProcess;
+use crate::host::settings::container::Container;
 use crate::host::settings::reader::Variables;
 use crate::host::settings::setup::EtcdSetup;
 use crate::host::settings::unit::{
@@ -78,7 +79,7 @@ impl<'a> PlaceReader<'a> {
         unit: Option<&'a ServiceUnit<'a>>,
         defining: &[DefiningFile],
     ) -> Self {
-        let of_compose = setup.container.iter().flat_map(|container| container.defining_files());
+        let of_compose = setup.container.iter().flat_map(Container::defining_files);
         let own = defining.iter().filter(|file| file.role.has_settings()).map(|file| file.path.raw().into());
         let files = of_compose.chain(own).rev().map(|path| SettingsFile::read(host, path)).collect();
         let config = defining.iter().find(|file| file.role == FileRole::Config);

@@ -77,7 +77,7 @@ fn full_tmpfs_has_need_and_margin_and_the_error_before_the_restart() {
     m1.run(
         "cd /var/lib/etcd; fallocate -l $(( $(df -B1 --output=avail . | tail -n 1) - (26 << 20) )) filler",
     );
-    for _ in 0..2 {
+    for _ in 0..3 {
         let exits = m1.exit_count("etcd");
         m1.try_run(&etcdctl(m1, "defrag"));
         wait_for("the panic", || {
@@ -88,7 +88,7 @@ fn full_tmpfs_has_need_and_margin_and_the_error_before_the_restart() {
     }
     let report = report(m1);
     let disk = expect_clues(&report, "disk_nearly_full", &[]);
-    assert_eq!(disk["line"].to_string().matches(" 44 MiB").count(), 2, "{report:#}");
-    expect_clues(&report, "starts", &["no space left on device"]);
+    assert_eq!(disk["line"].to_string().matches(" 46 MiB").count(), 2, "{report:#}");
+    expect_clues(&report, "restart_loop", &["no space left on device"]);
     m1.run(&format!("rm /var/lib/etcd/filler; {}", etcdctl(m1, "defrag")));
 }

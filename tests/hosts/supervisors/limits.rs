@@ -30,9 +30,8 @@ fn static_pod_that_is_oom_killed_has_its_limit_and_no_recovery() {
     ));
     wait_for_crash_loop(m1);
     let report = report(m1);
-    let db_size = m1.run("echo $(( $(stat -c %s /var/lib/etcd/member/snap/db) >> 20 ))");
     let limit = format!("limits.memory=64Mi in {MANIFEST}");
-    expect_clues(&report, "local_member_down", &[&limit, &format!("is {}", &db_size[..1])]);
+    expect_clues(&report, "local_member_down", &[&limit, "db size"]);
     assert!(!column(&report["findings"], "name").contains(&"quorum_recovery"), "{report:#}");
 
     m1.run("echo 2G >/cgroup/etcd/memory.limit_in_bytes");
@@ -52,7 +51,7 @@ fn cpu_quota_of_a_drop_in_is_a_warning_with_its_value_and_file() {
     let host = &cluster.hosts[0];
     wait_until(host, "systemctl is-active systemd-journald");
     host.run("systemctl start etcd");
-    put_megabytes(host, 8);
+    put_megabytes(host, 24);
     start_client(host, &etcdctl(host, "get large --prefix"));
 
     let report = host.try_run("etcdtop diagnose --for 5s -o json").expect_code(1).json();

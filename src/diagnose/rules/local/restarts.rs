@@ -6,7 +6,6 @@ use itertools::Itertools;
 use jiff::Timestamp;
 
 use super::member_down;
-use crate::advice::causes::CauseKind;
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
@@ -15,7 +14,6 @@ use crate::diagnose::log::{JudgedLog, is_lost_peer};
 use crate::diagnose::readings::MAX_QUICK_RESTARTS;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::host::pods::PodReport;
-use crate::model::log::entry::EntryLevel;
 use crate::model::log::{Cause, LogEvent, LogReport};
 use crate::model::units::{age, time_between};
 use crate::model::{ClusterView, MemberState, Severity, sentence};
@@ -33,8 +31,8 @@ pub const RULES: &[Rule] = &[Rule {
 }];
 
 const MIN_RUNS: u64 = 3;
-/// The error that has ended etcd, and the one before it.
-const MAX_ERRORS: usize = 2;
+/// An older error has probably not led to an exit.
+const MAX_ERROR_AGE: Duration = Duration::from_secs(30);
 const MAX_STOPPED_RUN: Duration = Duration::from_secs(600);
 const MAX_CRASHED_RUN: Duration = Duration::from_secs(3_600);
 /// From the third restart in a row on, the kubelet waits 20 s or more.
@@ -231,13 +229,7 @@ impl JudgedLog<'_> {
 fn restart_loops(input: &Evidence<'_>, found: &mut FindingCollector) {
     for log in JudgedLog::all(input) {
         let Some(runs) = log.find_loop().filter(|runs| !log.has_deeper_cause(&runs[0])) else { continue };
-        let (text, mut next) = log.explain_loop(&runs[0]);
-        let installation = log.installation();
-        if log.member.is_some_and(|m| m.state == MemberState::Refused && !m.is_in_pod())
-            && installation.row().check_kubelet.is_none()
-        {
-            next = next.then(installation.start_advice().only_if("if it stays down"));
-        }
+        let (text, next) = log.explain_loop(&runs[0]);
         let count = log.report.restarts.unwrap_or_default().max(runs.len() as u64);
         let line = sentence!(
             "{} {text} ({count} times, last after {})",
@@ -260,8 +252,15 @@ fn restart_loops(input: &Evidence<'_>, found: &mut FindingCollector) {
         } else if runs[0].end == Some(RunEnd::Failed)
             && let Some(error) = &log.report.last_failure
         {
-            f.cause = error.known;
-            f.observations.push(sentence!("last error: {}", &error.quote));
+            f.cause = error.known.filter(|cause| *cause != Cause::Internal);
+            f.add_evidence(format!("last error: {}", error.quote));
+            add_last_errors(&log, f);
+        }
+        let installation = log.installation();
+        if log.member.is_some_and(|m| m.state == MemberState::Refused && !m.is_in_pod())
+            && installation.row().check_kubelet.is_none()
+        {
+            f.next = f.next.clone().then(installation.start_advice().only_if("if it stays down"));
         }
         f.extend_evidence(
             log.pod().iter().flat_map(|pod| &pod.events).map(|event| format!("event: {event}")),
@@ -269,26 +268,24 @@ fn restart_loops(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
 }
 
-/// Adds the last errors before the newest start to a finding about restarts, and the steps for their cause.
-pub fn add_errors_before_start(log: &JudgedLog<'_>, finding: &mut Finding) {
-    let mut starts = log.report.times_of(LogEvent::Started).rev();
-    let (Some(start), Some(earlier)) = (starts.next(), starts.next()) else { return };
-    let errors = log.report.last_entries(|entry| {
-        let is_error = match entry.cause {
-            _ if entry.level == EntryLevel::Fatal => true,
-            Some(cause) => matches!(cause.row().kind, CauseKind::Exit | CauseKind::Lasting),
-            None => false,
-        };
-        is_error && (earlier..=start).contains(&entry.last_at)
-    });
-    // A stop by a signal has no error.
-    if errors.iter().all(|entry| entry.level != EntryLevel::Fatal) {
+/// Adds the errors before the last exit to a finding about restarts.
+/// The steps for a known error replace its own, unless the finding has a cause already.
+pub fn add_last_errors(log: &JudgedLog<'_>, finding: &mut Finding) {
+    let Some(exit_at) = log.report.times_of(LogEvent::Failed).next_back() else { return };
+    if log.report.times_of(LogEvent::Started).filter(|at| *at > exit_at).count() > 1 {
         return;
     }
-    let last = &errors[errors.len().saturating_sub(MAX_ERRORS)..];
-    finding.observations.extend(last.iter().map(|entry| sentence!("before its last start: {}", &entry.text)));
-    let known = last.iter().filter_map(|entry| entry.cause).rfind(|cause| *cause != Cause::Internal);
-    finding.next = log.advise(known.unwrap_or(Cause::Internal));
+    let errors = log.report.last_entries(|entry| {
+        entry.is_failure()
+            && entry.first_at <= exit_at
+            && time_between(entry.last_at, exit_at) <= MAX_ERROR_AGE
+    });
+    let lines = errors.iter().map(|entry| sentence!("before its last exit: {}", &entry.text));
+    finding.observations.extend(lines);
+    let known = errors.iter().filter_map(|entry| entry.cause).rfind(|cause| *cause != Cause::Internal);
+    if let (None, Some(cause)) = (finding.cause, known) {
+        finding.next = log.advise(cause);
+    }
 }
 
 fn explains(cause: &Finding, effect: &Finding, view: &ClusterView) -> bool {

@@ -11,7 +11,7 @@ use crate::model::host::WAL_SEGMENT;
 use crate::model::host::local_etcd::{DeniedFile, LocalEtcd};
 use crate::model::log::{Cause, LogError};
 use crate::model::text::quoted_path;
-use crate::model::{ClusterView, Endpoint};
+use crate::model::{ClusterView, Endpoint, UntrustedText};
 
 const FREE_INODES: &str =
     "delete small files on that disk, but none in the data directory: it has no free inode";
@@ -92,7 +92,7 @@ pub fn fit_to_host(advice: NextStep, etcd: &LocalEtcd, cause: Cause) -> NextStep
 /// Returns the settings whose name, path or address is in an error.
 pub fn settings_in_error(etcd: &LocalEtcd, error: &LogError) -> Vec<String> {
     let named = etcd.settings.files.places.iter().filter(|place| {
-        let value = place.value.as_ref().map_or("", |value| value.raw());
+        let value = place.value.as_ref().map_or("", UntrustedText::raw);
         error.words().any(|word| match word.strip_prefix('-') {
             Some(flag) => flag.trim_start_matches('-') == place.name,
             None if value.starts_with('/') && Path::new(word).starts_with(value) => true,

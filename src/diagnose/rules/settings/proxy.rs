@@ -11,7 +11,7 @@ use crate::model::endpoint::{Transport, parse_urls};
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::log::Cause;
 use crate::model::text::printable;
-use crate::model::{ClusterEvidence, ClusterView, Endpoint, Severity, sentence};
+use crate::model::{ClusterEvidence, ClusterView, Endpoint, Severity, UntrustedText, sentence};
 
 pub fn check_proxy(view: &ClusterEvidence, found: &mut FindingCollector) {
     let Some((etcd, row)) = view.local_row() else { return };
@@ -29,7 +29,7 @@ pub fn check_proxy(view: &ClusterEvidence, found: &mut FindingCollector) {
 pub fn describe_proxy(view: &ClusterView, etcd: &LocalEtcd) -> Option<(String, NextStep)> {
     let files = &etcd.settings.files;
     let no_proxy = files.place_of("NO_PROXY");
-    let exceptions = no_proxy.and_then(|place| place.value.as_ref()).map_or("", |value| value.raw());
+    let exceptions = no_proxy.and_then(|place| place.value.as_ref()).map_or("", UntrustedText::raw);
     // Only the kubelet or a shell knows such a value.
     if exceptions.contains('$') {
         return None;

@@ -6,15 +6,13 @@ use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::{Hazard, RuleId};
 use crate::diagnose::repair::REMOVE_FORCE_FLAG;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, local_member};
-use crate::model::host::settings::is_true;
 use crate::model::installation::Installation;
 use crate::model::{Severity, sentence};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::UnsafeSetting,
     meaning: "With --force-new-cluster, each start removes all other members, and \
-            loses the writes that this member has missed. With --unsafe-no-fsync or data in memory, a member \
-            can lose writes that it has confirmed.",
+            loses the writes that this member has missed.",
     past: Past::OfMembers("had an unsafe setting"),
     find: unsafe_settings,
     hazard: Some((Hazard::UnsafeSetting, Severity::Warning)),
@@ -34,33 +32,12 @@ fn unsafe_settings(input: &Evidence<'_>, found: &mut FindingCollector) {
         f.settings.push("force-new-cluster".into());
         f.past_statement = sentence!("{} had --force-new-cluster", local_member(input.view, etcd));
     }
-    let is_healthy = input.view.members.iter().all(|m| m.state.is_healthy());
-    let mut add_note = |setting: &str, text: &str, next: &str| {
-        let f =
-            found.add(Severity::Note, row.id, sentence!("{} {text}", local_member(input.view, etcd)), next);
-        f.key.subject = Some(setting.into());
-        f.settings.push(setting.into());
-        f.can_wait = !is_healthy;
-    };
-    if etcd.settings.settings.get("unsafe-no-fsync").is_some_and(is_true) {
-        add_note(
-            "unsafe-no-fsync",
-            "has --unsafe-no-fsync: a crash of its host can lose or damage its data",
-            "unless this cluster is for tests, remove that setting, and restart one member at a time",
-        );
-    }
-    let file_system = input.view.data_disk(row).and_then(|disk| disk.file_system.as_ref());
-    if file_system.is_some_and(|name| name.raw() == "tmpfs") {
-        add_note(
-            "data-dir",
-            "has its data on tmpfs: a reboot deletes it",
-            "unless this cluster is for tests, save a snapshot, and move the data directory to a disk",
-        );
-    }
     let unmounted =
         etcd.containers.iter().map(|c| &c.installation).filter(|c| c.unmounted_data_dir.is_some());
     // The advice stops a member.
-    if is_healthy && let Some(advice) = unmounted.clone().find_map(Installation::volume_advice) {
+    if input.view.members.iter().all(|m| m.state.is_healthy())
+        && let Some(advice) = unmounted.clone().find_map(Installation::volume_advice)
+    {
         let names = unmounted.map(|c| c.fill("{container}", &[])).join(", ");
         let line = format!("no volume has the data of {names}: a new container starts empty");
         found.add(Severity::Note, None, line, advice.only_if("for one member at a time"));
