@@ -8,7 +8,7 @@ use serde::Deserialize;
 use super::installation::Procedure;
 use super::next_step::NextStep;
 use crate::model::installation::Installation;
-use crate::model::log::entry::LogEntry;
+use crate::model::log::entry::{EntryLevel, LogEntry};
 use crate::model::log::{Cause, WarningGroup};
 use crate::model::{NamedMember, Part, Sentence, Severity, sentence};
 
@@ -75,6 +75,9 @@ pub struct CauseRow {
     #[serde(rename = "text")]
     template: String,
     pub remedy: Remedy,
+    /// A finding shows their values and files, and those of the flags in its steps.
+    #[serde(default)]
+    pub settings: Vec<String>,
     pub kind: CauseKind,
     /// The highest severity of a finding.
     pub severity: Severity,
@@ -113,7 +116,7 @@ pub enum CauseStep {
     Etcdtop { text: String, etcdtop: String },
 }
 
-pub(crate) fn join_steps(steps: &[CauseStep]) -> NextStep {
+fn join_steps(steps: &[CauseStep]) -> NextStep {
     let steps = steps.iter().map(|step| match step {
         CauseStep::Advice(text) => NextStep::from(with_flags(text)),
         CauseStep::Shell { host: None, text, shell } => NextStep::shell(text, shell),
@@ -158,6 +161,13 @@ impl Remedy {
 }
 
 impl LogEntry {
+    /// Returns whether this line ends etcd, or reports a failure that can end it.
+    pub(crate) fn is_failure(&self) -> bool {
+        let can_end =
+            |cause: Cause| cause.row().kind == CauseKind::Exit || cause == Cause::DefragmentationFails;
+        self.level == EntryLevel::Fatal || self.cause.is_some_and(can_end)
+    }
+
     /// Returns a text such as `its disk is slow`. It is empty for a message that is not in the table.
     pub fn meaning(&self) -> &'static str {
         match self.cause {

@@ -58,6 +58,7 @@ pub enum RuleId {
     MetricsMissing,
     NoBackup,
     NoLeader,
+    NotDurable,
     NotRestored,
     PeerCertificateWrong,
     PeerPortClosed,
@@ -202,13 +203,15 @@ pub struct Finding {
     /// The evidence that is always printed: what the host has, or that the cause is unknown and what is
     /// unusual.
     pub observations: Vec<Sentence>,
-    /// The top client and key range of a load. They are not in `statement`, because plans and recordings can
-    /// quote that.
+    /// The top client and key range of a load, or a limit with its file. They are not in `statement`, because
+    /// plans and recordings can quote that.
     pub top_load: Vec<String>,
     /// The resource of its host that it is about.
     pub resource: Option<Resource>,
     /// It stays until the finding is forgotten, also while its program pauses.
     pub culprit: Option<Culprit>,
+    /// The settings whose values and files it shows, beside those of its rule, signal, cause and steps.
+    pub settings: Vec<String>,
     /// All members that it is about. `key.member` has at most one.
     pub members: Vec<MemberKey>,
     /// The other members that it complains about.
@@ -254,6 +257,7 @@ impl Finding {
             top_load: Vec::new(),
             resource: None,
             culprit: None,
+            settings: Vec::new(),
             peers: Vec::new(),
             merged: Vec::new(),
             meaning,

@@ -13,6 +13,7 @@ use super::readings::Reading;
 use super::signals::{Measure, Subject, names};
 use crate::diagnose::history::ClusterHistory;
 use crate::model::host::files::FileRole;
+use crate::model::log::entry::EntryLevel;
 use crate::model::log::{Cause, LogEvent, LogReport, Tally};
 use crate::model::metrics::RECENT;
 use crate::model::units::{latency, time_between};
@@ -238,8 +239,15 @@ fn from_log(
         if matches!(event, LogEvent::Started | LogEvent::Stopped | LogEvent::Failed) {
             end = Some(event);
         }
+        let with_error = match event {
+            LogEvent::Failed => {
+                logged_failure(log, at, EntryLevel::Fatal).map(|error| format!("{text}: {error}"))
+            }
+            LogEvent::DefragmentationFailed => logged_failure(log, at, EntryLevel::Warning),
+            _ => None,
+        };
         if !text.is_empty() {
-            events.push(RecentEvent::new(at, m.label(), text.into()));
+            events.push(RecentEvent::new(at, m.label(), with_error.unwrap_or_else(|| text.into())));
         }
     }
     for group in &log.warnings {
@@ -269,6 +277,12 @@ fn from_log(
         }
     }
     events
+}
+
+/// Returns the text of the failure that etcd has logged at this time.
+fn logged_failure(log: &LogReport, at: Timestamp, level: EntryLevel) -> Option<String> {
+    let mut failures = log.entries.iter().filter(|entry| entry.level == level && entry.is_failure());
+    Some(failures.find(|entry| (entry.first_at..=entry.last_at).contains(&at))?.text.to_string())
 }
 
 /// etcd logs several lines for one lost connection. So from the returned time on, only its counter is used.

@@ -31,6 +31,8 @@ pub const RULES: &[Rule] = &[Rule {
 }];
 
 const MIN_RUNS: u64 = 3;
+/// An older error has probably not led to an exit.
+const MAX_ERROR_AGE: Duration = Duration::from_secs(30);
 const MAX_STOPPED_RUN: Duration = Duration::from_secs(600);
 const MAX_CRASHED_RUN: Duration = Duration::from_secs(3_600);
 /// From the third restart in a row on, the kubelet waits 20 s or more.
@@ -227,13 +229,7 @@ impl JudgedLog<'_> {
 fn restart_loops(input: &Evidence<'_>, found: &mut FindingCollector) {
     for log in JudgedLog::all(input) {
         let Some(runs) = log.find_loop().filter(|runs| !log.has_deeper_cause(&runs[0])) else { continue };
-        let (text, mut next) = log.explain_loop(&runs[0]);
-        let installation = log.installation();
-        if log.member.is_some_and(|m| m.state == MemberState::Refused && !m.is_in_pod())
-            && installation.row().check_kubelet.is_none()
-        {
-            next = next.then(installation.start_advice().only_if("if it stays down"));
-        }
+        let (text, next) = log.explain_loop(&runs[0]);
         let count = log.report.restarts.unwrap_or_default().max(runs.len() as u64);
         let line = sentence!(
             "{} {text} ({count} times, last after {})",
@@ -251,14 +247,44 @@ fn restart_loops(input: &Evidence<'_>, found: &mut FindingCollector) {
         let of_supervisor =
             groups.find(|group| matches!(group.cause, Some(Cause::Killed | Cause::StartTimesOut)));
         f.extend_evidence(of_supervisor.map(|group| format!("{}: {}", group.total, group.quote)));
-        if runs[0].end == Some(RunEnd::Failed)
+        if runs[0].end == Some(RunEnd::Killed) && log.is_out_of_memory(&runs[0]) {
+            f.cause = Some(Cause::OutOfMemory);
+        } else if runs[0].end == Some(RunEnd::Failed)
             && let Some(error) = &log.report.last_failure
         {
+            f.cause = error.known.filter(|cause| *cause != Cause::Internal);
             f.add_evidence(format!("last error: {}", error.quote));
+            add_last_errors(&log, f);
+        }
+        let installation = log.installation();
+        if log.member.is_some_and(|m| m.state == MemberState::Refused && !m.is_in_pod())
+            && installation.row().check_kubelet.is_none()
+        {
+            f.next = f.next.clone().then(installation.start_advice().only_if("if it stays down"));
         }
         f.extend_evidence(
             log.pod().iter().flat_map(|pod| &pod.events).map(|event| format!("event: {event}")),
         );
+    }
+}
+
+/// Adds the errors before the last exit to a finding about restarts.
+/// The steps for a known error replace its own, unless the finding has a cause already.
+pub fn add_last_errors(log: &JudgedLog<'_>, finding: &mut Finding) {
+    let Some(exit_at) = log.report.times_of(LogEvent::Failed).next_back() else { return };
+    if log.report.times_of(LogEvent::Started).filter(|at| *at > exit_at).count() > 1 {
+        return;
+    }
+    let errors = log.report.last_entries(|entry| {
+        entry.is_failure()
+            && entry.first_at <= exit_at
+            && time_between(entry.last_at, exit_at) <= MAX_ERROR_AGE
+    });
+    let lines = errors.iter().map(|entry| sentence!("before its last exit: {}", &entry.text));
+    finding.observations.extend(lines);
+    let known = errors.iter().filter_map(|entry| entry.cause).rfind(|cause| *cause != Cause::Internal);
+    if let (None, Some(cause)) = (finding.cause, known) {
+        finding.next = log.advise(cause);
     }
 }
 

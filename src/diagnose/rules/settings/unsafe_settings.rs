@@ -29,6 +29,7 @@ fn unsafe_settings(input: &Evidence<'_>, found: &mut FindingCollector) {
         );
         let severity = if is_alone { Severity::Warning } else { Severity::Critical };
         let f = found.add(severity, row.id, line, REMOVE_FORCE_FLAG);
+        f.settings.push("force-new-cluster".into());
         f.past_statement = sentence!("{} had --force-new-cluster", local_member(input.view, etcd));
     }
     let unmounted =
