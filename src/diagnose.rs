@@ -13,6 +13,7 @@ mod log;
 pub mod readings;
 mod recent;
 pub(crate) mod repair;
+pub mod resources;
 mod rules;
 pub mod signals;
 mod tracker;

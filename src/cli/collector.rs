@@ -63,9 +63,10 @@ impl Collector {
         Ok(collector)
     }
 
-    /// Follows the polls until `end`.
+    /// Follows the polls and the clients of the members on this host until `end`.
     pub async fn observe(&mut self, end: Instant) {
         let mut views = self.poll.views();
+        self.follow_clients();
         while let Ok(Ok(())) = timeout_at(end, views.changed()).await {
             self.view = Arc::clone(&views.borrow_and_update());
             let sources = self.complete(Sources::default());
@@ -75,13 +76,23 @@ impl Collector {
     }
 
     /// Reads the clients of the members on this host while a finding needs them.
-    pub fn follow_clients(&mut self) {
+    pub fn follow_needed_clients(&mut self) {
         // These findings have no delay, so the clients are known when a finding is printed.
-        let has_local_member = self.view.members.iter().any(|m| self.view.known_host(m).is_some());
-        if !has_local_member || !self.diagnose(Sources::default()).findings.iter().any(Finding::needs_clients)
+        if self.has_local_member()
+            && self.diagnose(Sources::default()).findings.iter().any(Finding::needs_clients)
         {
+            self.follow_clients();
+        } else {
             self.client_task = None;
-        } else if self.client_task.is_none() {
+        }
+    }
+
+    fn has_local_member(&self) -> bool {
+        self.view.members.iter().any(|m| self.view.known_host(m).is_some())
+    }
+
+    fn follow_clients(&mut self) {
+        if self.has_local_member() && self.client_task.is_none() {
             self.client_task = Some(self.poll.handle().follow_clients(Duration::from_secs(1)));
         }
     }

@@ -13,7 +13,7 @@ mod meter;
 mod reading;
 
 pub(super) use cache::ReadingCache;
-pub use calls::{MethodCalls, calls_by_method};
+pub use calls::{MethodCalls, StreamedReads, calls_by_method};
 pub(super) use excuses::{MAX_QUICK_RESTARTS, SETTLE_TIME};
 pub use meter::read_signals;
 pub use reading::{Aggregate, Reading, explain_values};

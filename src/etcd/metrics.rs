@@ -205,7 +205,7 @@ fn calls(rest: &[u8], sample: &mut MetricsSample) -> Option<()> {
         }
         let failed = FAILED.contains(&code);
         let calls = method(methods, rest)?;
-        calls.stream = label(rest, b"grpc_type").is_some_and(|kind| kind != b"unary");
+        calls.stream = is_stream(rest);
         calls.handled = calls.handled.saturating_add(handled);
         calls.failed = calls.failed.saturating_add(if failed { handled } else { 0 });
         // gRPC has 16 codes of errors, with short names.
@@ -216,10 +216,16 @@ fn calls(rest: &[u8], sample: &mut MetricsSample) -> Option<()> {
     }
     let rest = rest.strip_prefix(b"ling_seconds_bucket")?;
     // The duration of a stream depends on the client.
-    if label(rest, b"grpc_type")? != b"unary" {
+    if is_stream(rest) {
         return None;
     }
     bucket(method(methods, rest)?.handling.get_or_insert_default(), rest)
+}
+
+/// `RangeStream` is one read with a response in several parts.
+fn is_stream(rest: &[u8]) -> bool {
+    label(rest, b"grpc_type").is_some_and(|kind| kind != b"unary")
+        && label(rest, b"grpc_method").is_none_or(|name| name != b"RangeStream")
 }
 
 /// Returns the entry for the method in the labels, such as `KV/Put`.
@@ -343,6 +349,18 @@ grpc_server_handling_seconds_bucket{grpc_method=\"Watch\",grpc_service=\"etcdser
         assert_eq!(&*method.0, "KV/Put", "never called, and named to harm, are left out");
         assert_eq!((calls.handled, calls.failed), (100, 7));
         assert_eq!(calls.handling.as_ref().unwrap().buckets, [(0.005, 99), (f64::INFINITY, 100)]);
+    }
+
+    #[test]
+    fn range_stream_has_a_duration_and_errors_like_any_read() {
+        let labels = r#"grpc_method="RangeStream",grpc_service="etcdserverpb.KV",grpc_type="server_stream""#;
+        let body = format!(
+            "{SCRAPE}grpc_server_handled_total{{grpc_code=\"Unavailable\",{labels}}} 2\n\
+             grpc_server_handling_seconds_bucket{{{labels},le=\"+Inf\"}} 2\n"
+        );
+        let (method, calls) = parse(body.as_bytes()).unwrap().methods.pop().unwrap();
+        assert!(method.is_read() && !calls.stream);
+        assert_eq!((calls.errors.len(), calls.handling.unwrap().count()), (1, 2));
     }
 
     #[test]

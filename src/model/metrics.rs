@@ -153,6 +153,23 @@ impl MetricsSample {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct GrpcMethod(pub Box<str>);
 
+impl GrpcMethod {
+    /// Returns whether it reads keys. A `Txn` can read too, but the metrics do not show that.
+    pub(crate) fn is_read(&self) -> bool {
+        &*self.0 == "KV/Range" || self.is_streamed_read()
+    }
+
+    /// etcd 3.7 neither logs these reads nor counts them as slow, however long they take.
+    pub(crate) fn is_streamed_read(&self) -> bool {
+        &*self.0 == "KV/RangeStream"
+    }
+
+    /// Returns whether etcdtop calls it to watch a cluster.
+    pub(crate) fn is_monitoring(&self) -> bool {
+        matches!(&*self.0, "Maintenance/Status" | "Maintenance/Alarm" | "Cluster/MemberList")
+    }
+}
+
 /// Calls of one gRPC method since the start of the process.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -165,9 +182,9 @@ pub struct MethodStats {
     /// client leaves.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<(UntrustedText, u64)>,
-    /// A stream counts when it ends, and its duration says nothing.
+    /// A stream counts when it ends, and its duration says nothing. `RangeStream` is one read, and no stream.
     pub stream: bool,
-    /// `grpc_server_handling_seconds` of a unary method. etcd exports it only with `--metrics=extensive`.
+    /// `grpc_server_handling_seconds`, but not of a stream. etcd exports it only with `--metrics=extensive`.
     pub handling: Option<Histogram>,
 }
 

@@ -24,6 +24,10 @@ const MAX_MESSAGE_AGE: SignedDuration = SignedDuration::from_secs(2);
 
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 const HOST_INTERVAL: Duration = Duration::from_secs(5);
+/// The kernel forgets a connection when it closes. etcdctl holds one for about this long for a large read.
+const SHORT_CLIENT_INTERVAL: Duration = Duration::from_millis(100);
+/// Clients are read at that interval for this long, and then only while the top client has disconnected.
+const SHORT_CLIENT_SEARCH: Duration = Duration::from_secs(10);
 
 /// What the members are asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -231,14 +235,19 @@ impl PollHandle {
             let readers = ClientReaders::default();
             let mut _attached = poll.host.read_clients(&readers, poll.view()).await;
             poll.poll_now();
-            // The second reading gives the first rates.
-            let mut pause = Duration::from_millis(500);
+            let first_at = Instant::now();
+            let mut pause = SHORT_CLIENT_INTERVAL;
             loop {
                 sleep(pause).await;
                 let started_at = Instant::now();
-                _attached = poll.host.read_clients(&readers, poll.view()).await;
+                let readings = poll.host.read_clients(&readers, poll.view()).await;
+                let mut top = readings.values().filter_map(|clients| clients.as_deref().ok()?.first());
+                let has_short_client = top.any(|client| client.connections == 0);
+                let is_new = first_at.elapsed() < SHORT_CLIENT_SEARCH;
+                pause = if has_short_client || is_new { SHORT_CLIENT_INTERVAL } else { interval };
+                _attached = readings;
                 // A host with very many open files must not lose a core to this.
-                pause = interval.max(started_at.elapsed() * 4);
+                pause = pause.max(started_at.elapsed() * 4);
             }
         }])
     }

@@ -30,7 +30,7 @@ pub const METRICS: &str = "up|grpc_server_handled_total|process_(start_time_seco
     |etcd_network_(active_peers|known_peers|peer_sent_failures_total|peer_received_bytes_total|peer_round_trip_time_seconds_bucket\
     |client_grpc_(received|sent)_bytes_total|disconnected_peers_total|snapshot_(send_failures|receive_failures|receive_success))";
 /// etcd exports 700 counters of calls. The empty alternatives keep all other metrics.
-const CALLS: &str = r#"grpc_method=~"|Range|Put|Txn|LeaseGrant|MoveLeader",grpc_code=~"|OK|Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded""#;
+const CALLS: &str = r#"grpc_method=~"|Range|RangeStream|Put|Txn|LeaseGrant|MoveLeader",grpc_code=~"|OK|Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded""#;
 /// etcd sets these labels. All others belong to the target.
 const OWN_LABELS: [&str; 13] = [
     "__name__",
@@ -328,7 +328,7 @@ fn read_sample(series: &[Series], lines: &[String], at: Timestamp) -> TargetSamp
             ("etcd_network_peer_received_bytes_total", _) => {
                 sample.received_bytes.extend(parse_id(series.label("From")).map(|id| (id, value as u64)));
             }
-            (_, "ResourceExhausted") if series.label("grpc_method") != "Range" => {
+            (_, "ResourceExhausted") if !series.label("grpc_method").starts_with("Range") => {
                 sample.exhausted_calls = sample.exhausted_calls.saturating_add(value as u64);
             }
             (_, "DataLoss") => sample.data_loss_calls = sample.data_loss_calls.saturating_add(value as u64),

@@ -2,6 +2,7 @@
 
 mod command;
 mod findings;
+mod large_reads;
 mod load;
 mod messages;
 mod misleading_states;

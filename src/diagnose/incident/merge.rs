@@ -70,12 +70,14 @@ fn explains_signal_or_log(view: &ClusterView, cause: &Finding, effect: &Finding)
         return false;
     }
     let is_shared = cause.members.is_empty() || cause.is_about_any(&effect.members);
-    if cause.cause.is_some()
-        && cause.cause == effect.cause
-        && is_shared
-        && (cause.is_problem() || !effect.is_problem())
-    {
-        return true;
+    if cause.cause.is_some() && cause.cause == effect.cause && is_shared {
+        // The log shows that this load is among the slow requests. So it leads, also as a note.
+        if cause.layer == Some(Layer::Load) || effect.layer == Some(Layer::Load) {
+            return cause.layer <= effect.layer;
+        }
+        if cause.is_problem() || !effect.is_problem() {
+            return true;
+        }
     }
     let Some((first, later)) = cause.layer.zip(effect.layer) else { return false };
     // All requests wait for the leader.

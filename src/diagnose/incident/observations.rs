@@ -2,23 +2,21 @@
 //! knows a cause.
 
 use std::cmp::Reverse;
-use std::time::Duration;
 
 use itertools::Itertools;
 
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::{Finding, Layer, Pane};
 use crate::diagnose::log::JudgedLog;
-use crate::diagnose::readings::Reading;
+use crate::diagnose::readings::{Reading, StreamedReads};
 use crate::model::host::clients::{ClientLoad, ClientOrder};
+use crate::model::log::Cause;
 use crate::model::log::entry::{RequestKind, SlowRequests};
-use crate::model::units::{latency, thousands, time_between};
+use crate::model::units::{latency, thousands};
 use crate::model::{Bytes, MemberView, Sentence, sentence};
 
 /// The limit applies to the signals, and to the log of each member.
 const MAX_LINES: usize = 3;
-/// A log is read every 30 s, and a rate covers 30 s more.
-const MAX_REQUEST_AGE: Duration = Duration::from_secs(60);
 
 pub(super) fn add_observations(input: &Evidence<'_>, findings: &mut [Finding]) {
     for finding in findings.iter_mut().filter(|f| f.needs_clients()) {
@@ -47,11 +45,14 @@ fn add_top_load(input: &Evidence<'_>, finding: &mut Finding) {
     }
     let logged = members.iter().filter_map(|m| input.view.log_of(m)).flat_map(|log| &log.slow_requests);
     // Old requests, and those of another kind, have nothing to do with this load.
-    let logged = logged.filter(|part| time_between(part.last_at, input.view.at) <= MAX_REQUEST_AGE);
-    let logged =
-        logged.filter(|part| finding.life.episodes.last().is_none_or(|own| own.from <= part.last_at));
+    let logged = logged.filter(|part| part.is_current(input.view.at));
+    // A finding about slow requests starts after the lines that show them.
+    let logged = logged.filter(|part| {
+        finding.cause == Some(Cause::SlowRequests)
+            || finding.life.episodes.last().is_none_or(|own| own.from <= part.last_at)
+    });
     let logged = logged.filter(|part| match order {
-        ClientOrder::Reads => matches!(part.kind, RequestKind::Get | RequestKind::List),
+        ClientOrder::Reads => part.kind.is_read(),
         ClientOrder::Writes => part.kind == RequestKind::Write,
         order => order == ClientOrder::Traffic,
     });
@@ -70,6 +71,13 @@ fn add_top_load(input: &Evidence<'_>, finding: &mut Finding) {
         if is_cause {
             finding.top_load.push(format!("slow: {}", top.label()));
         }
+    }
+    let own = input.signals.iter().filter(|r| finding.members.contains(&r.member));
+    if matches!(order, ClientOrder::Reads | ClientOrder::Traffic)
+        && let Some(streams) = StreamedReads::find(own)
+        && streams.rate > 0.0
+    {
+        finding.observations.push(streams.describe().into());
     }
 }
 

@@ -4,14 +4,59 @@ use itertools::Itertools;
 
 use super::reading::Reading;
 use crate::diagnose::finding::MemberKey;
+use crate::diagnose::finding::measurement::Unit;
 use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::history::series::{after, increase};
 use crate::diagnose::signals::{Subject, names};
-use crate::model::metrics::NOW;
+use crate::model::metrics::quantity::Quantity;
+use crate::model::metrics::{GrpcMethod, NOW};
 use crate::model::{ClusterView, UntrustedText};
 
 /// Rarer calls are left out, unless they fail.
 const MIN_RATE: f64 = 0.05;
+/// Calls per second. An etcdtop makes about one. A higher rate than this comes from a client in a loop.
+const MAX_POLLING_RATE: f64 = 20.0;
+
+/// Returns whether the reading counts the calls with which etcdtop watches the member.
+pub(super) fn is_own_polling(reading: &Reading) -> bool {
+    reading.method().is_some_and(GrpcMethod::is_monitoring) && reading.number() <= MAX_POLLING_RATE
+}
+
+/// The `RangeStream` calls of the busiest member. Only `/metrics` shows them.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct StreamedReads {
+    /// Calls per second.
+    pub rate: f64,
+    /// The p99 of their duration. etcd measures it only with `--metrics=extensive`.
+    pub time: Option<Quantity>,
+}
+
+impl StreamedReads {
+    /// Returns `None` if no client has made such a call, or if no rate is known.
+    pub fn find<'a>(readings: impl Iterator<Item = &'a Reading>) -> Option<Self> {
+        let own = readings.filter(|r| r.method().is_some_and(GrpcMethod::is_streamed_read)).collect_vec();
+        let highest = |name: &str| {
+            own.iter().filter(|r| r.signal.name == name).filter_map(|r| r.current()).reduce(Quantity::max)
+        };
+        Some(Self { rate: highest(names::CALLS)?.number, time: highest(names::CALL_TIME) })
+    }
+
+    /// Returns a text such as `RangeStream 0.2/s, p99 1.2 s`.
+    pub fn label(&self) -> String {
+        let mut text = format!("RangeStream {}", Unit::PerSecond.format(self.rate));
+        text.extend(self.time.map(|time| format!(", p99 {}", Unit::Seconds.format_quantity(time))));
+        text
+    }
+
+    /// Returns the label, and says which facts etcd does not give.
+    pub fn describe(&self) -> String {
+        let mut text = format!("{}: etcd does not log these reads or their keys", self.label());
+        if self.time.is_none() && self.rate > 0.0 {
+            text += ". Their duration needs --metrics=extensive";
+        }
+        text
+    }
+}
 
 /// The calls of one method on all members.
 #[derive(Debug)]

@@ -107,7 +107,10 @@ fn judge_counter(reading: &mut Reading, samples: &SignalSamples<'_>, excuses: &E
         return Some(severity.min(limits.severity(proof)?));
     }
     if increase(longer.iter().copied()) < MIN_EVENTS {
-        return None;
+        // A short command sees few events. They continue the problem of the time since the last command.
+        let mut recent = within(samples.periods, 2 * NOW, samples.view.at).iter().filter(is_counted);
+        let earlier = recent.rfind(|period| period.sum >= MIN_EVENTS)?;
+        return Some(severity.min(limits.severity(earlier.max)?));
     }
     // An API server that starts reads all keys once. Such a burst can touch two periods.
     let watched = samples.scrapes(2 * NOW).iter().filter(is_counted).count();

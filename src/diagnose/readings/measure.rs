@@ -145,6 +145,8 @@ fn measure_counter(reading: &mut Reading, samples: &SignalSamples<'_>) {
         }
         _ => {
             reading.now = samples.combine(|_| true);
+            let periods = samples.window(NOW);
+            reading.increase = (!periods.is_empty()).then(|| increase(periods));
             samples.scrapes(NOW).is_empty()
         }
     };

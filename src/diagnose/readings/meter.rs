@@ -1,5 +1,6 @@
 //! Goes through all signals and members: first it measures, then it judges.
 
+use super::calls::is_own_polling;
 use super::compare::{blame_common_end, compare_link_ends, compare_members};
 use super::excuses::Excuses;
 use super::judge::judge;
@@ -55,7 +56,9 @@ fn read_signal(
         }
         for subject in &subjects {
             let samples = SignalSamples::new(evidence, history, m, signal, subject);
-            if let Some(mut reading) = measure(&samples) {
+            if let Some(mut reading) = measure(&samples)
+                && !is_own_polling(&reading)
+            {
                 judge(&mut reading, &samples, excuses);
                 readings.push(reading);
             }

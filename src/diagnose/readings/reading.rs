@@ -10,6 +10,7 @@ use crate::diagnose::finding::life::{Life, LifeStage};
 use crate::diagnose::finding::measurement::Unit;
 use crate::diagnose::finding::{Layer, MemberKey};
 use crate::diagnose::signals::{Signal, Subject};
+use crate::model::metrics::GrpcMethod;
 use crate::model::metrics::quantity::{Accuracy, Quantity};
 use crate::model::units::{age, time_between};
 use crate::model::{
@@ -79,6 +80,8 @@ pub struct Reading {
     pub now: Option<Quantity>,
     /// Whether `now` covers the whole life of the process, because nothing newer is known.
     pub is_since_start: bool,
+    /// For a rate or a ratio, the increase of its counter in the time that `now` covers.
+    pub(crate) increase: Option<f64>,
     /// The worst sample of the last hour, with the end of its period. For events, their number.
     pub worst: Option<(Quantity, Timestamp)>,
     /// The sum of a counter, or a latency, since the start of the process.
@@ -99,6 +102,7 @@ impl Reading {
             blamed_peer: None,
             now: None,
             is_since_start: false,
+            increase: None,
             worst: None,
             total: None,
             stall: None,
@@ -119,6 +123,15 @@ impl Reading {
     /// Returns the value of now for a comparison. An unknown value is lower than all others.
     pub(crate) fn number(&self) -> f64 {
         self.now.map_or(f64::NEG_INFINITY, |now| now.number)
+    }
+
+    /// Returns `None` unless the value was measured lately.
+    pub(crate) fn current(&self) -> Option<Quantity> {
+        if self.is_since_start { None } else { self.now }
+    }
+
+    pub(crate) const fn method(&self) -> Option<&GrpcMethod> {
+        if let Subject::Method(method) = &self.subject { Some(method) } else { None }
     }
 
     /// Returns `None` if the value of now is usual.

@@ -56,7 +56,7 @@ fn needs_action(reading: &Reading, problem: &SignalProblem) -> bool {
 }
 
 fn method_of(reading: &Reading) -> Option<&str> {
-    if let Subject::Method(method) = &reading.subject { Some(&method.0) } else { None }
+    Some(&reading.method()?.0)
 }
 
 fn peer_of(reading: &Reading) -> Option<MemberKey> {
@@ -241,7 +241,7 @@ fn is_still_high(reading: &Reading, severity: Severity) -> bool {
         _ if reading.is_since_start => false,
         Some(problem) if problem.life.is_lasting() && problem.severity >= least => true,
         _ => {
-            reading.signal.is_latency()
+            (reading.signal.is_latency() || reading.signal.is_ratio())
                 && !matches!(reading.subject, Subject::Peer(_))
                 && reading.signal.limits.severity(reading.number()) >= Some(least)
         }

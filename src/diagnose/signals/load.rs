@@ -12,8 +12,10 @@ use crate::diagnose::finding::measurement::Unit;
 use crate::diagnose::finding::{Layer, Pane};
 use crate::model::host::clients::ClientOrder;
 use crate::model::log::Cause;
+use crate::model::log::entry::SlowRequests;
 use crate::model::member::{MAX_LAG, SLOW_AFTER};
-use crate::model::metrics::{GrpcMethod, Histogram, MethodStats};
+use crate::model::metrics::{GrpcMethod, Histogram, MethodStats, NOW};
+use crate::model::units::time_between;
 use crate::model::{ClusterEvidence, MemberView, MetricsSample};
 
 const SLOW_READER: &[FixedStep] =
@@ -80,6 +82,24 @@ pub(super) static SIGNALS: &[Signal] = &[
         ..ROW
     },
     Signal {
+        name: "large_reads",
+        label: Some("repeated large read"),
+        layer: Layer::Load,
+        unit: Unit::Bytes,
+        source: "its log",
+        needs_host: true,
+        measure: Level(largest_repeated_read),
+        limits: Limits::note(5.0 * MIB),
+        text: "clients repeat a slow read of {}",
+        past_text: "clients repeated a slow read of {}",
+        meaning: "The largest response of a read that etcd logs as slow again and again. etcd builds each \
+            response in memory.",
+        next: &[FixedStep::advice("make the client watch these keys, or paginate and read less often")],
+        cause: Some(Cause::SlowRequests),
+        pane: Pane::Clients(ClientOrder::Reads),
+        ..ROW
+    },
+    Signal {
         name: "request_size",
         unit: Unit::Bytes,
         source: "etcd_network_client_grpc_received_bytes_total, grpc_server_handled_total",
@@ -112,8 +132,8 @@ pub(super) static SIGNALS: &[Signal] = &[
         layer: Layer::Load,
         unit: Unit::PerSecond,
         source: "grpc_server_handled_total",
-        measure: Rate(all_calls, ONE),
-        meaning: "The calls that its clients have finished.",
+        measure: Rate(client_calls, ONE),
+        meaning: "The calls that its clients have finished, without Status, MemberList and Alarm.",
         ..ROW
     },
     Signal {
@@ -356,7 +376,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         ..EFFECT
     },
     Signal {
-        name: "slow_applies",
+        name: names::SLOW_APPLIES,
         layer: Layer::Requests,
         unit: Unit::Share,
         source: "etcd_server_slow_apply_total",
@@ -372,7 +392,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         ..EFFECT
     },
     Signal {
-        name: "slow_calls",
+        name: names::SLOW_CALLS,
         layer: Layer::Requests,
         unit: Unit::Share,
         source: "grpc_server_handling_seconds",
@@ -382,7 +402,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         ..ROW
     },
     Signal {
-        name: "call_time",
+        name: names::CALL_TIME,
         label: Some("gRPC latency"),
         layer: Layer::Requests,
         unit: Unit::Seconds,
@@ -455,7 +475,24 @@ pub(super) fn revision(m: &MemberView) -> Option<u64> {
     u64::try_from(m.status.as_ref()?.known_revision()?.0).ok()
 }
 
-/// etcd times each entry that it applies, and each read.
+/// An API server that starts lists each resource once, in pages that follow each other at once.
+fn largest_repeated_read(evidence: &ClusterEvidence, m: &MemberView) -> Option<f64> {
+    const MIN_READS: u64 = 3;
+    const MIN_SPAN: Duration = Duration::from_secs(10);
+    if !m.state.is_responding() {
+        return None;
+    }
+    let log = evidence.known_log(m)?;
+    let reads = log.report.slow_requests.iter().filter(|part| part.kind.is_read());
+    let repeated = SlowRequests::sum_recent(reads, log.read_at).into_iter().filter(|sum| {
+        sum.count() >= MIN_READS
+            && time_between(sum.first_at, sum.last_at) >= MIN_SPAN
+            && time_between(sum.last_at, log.read_at) <= NOW
+    });
+    Some(repeated.filter_map(|sum| sum.largest_response).max().unwrap_or_default().as_f64())
+}
+
+/// etcd times each entry that it applies, and each `Range`, but no `RangeStream`.
 fn applied_requests(sample: &MetricsSample, _: &Subject) -> Option<u64> {
     let reads = calls(sample, &Subject::Method(GrpcMethod("KV/Range".into())))?;
     Some(sample.proposals_applied?.saturating_add(reads))
@@ -479,6 +516,11 @@ pub(super) fn calls(sample: &MetricsSample, method: &Subject) -> Option<u64> {
 
 fn all_calls(sample: &MetricsSample, _: &Subject) -> Option<u64> {
     sample.methods.iter().map(|(_, calls)| calls.handled).reduce(u64::saturating_add)
+}
+
+fn client_calls(sample: &MetricsSample, subject: &Subject) -> Option<u64> {
+    let own = sample.methods.iter().filter(|(method, _)| method.is_monitoring());
+    Some(own.map(|(_, calls)| calls.handled).fold(all_calls(sample, subject)?, u64::saturating_sub))
 }
 
 /// Some methods are slow or fail by design.

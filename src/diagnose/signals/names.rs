@@ -1,6 +1,7 @@
 //! The names of the signals that other code reads.
 
 pub const CALL_ERRORS: &str = "call_errors";
+pub const CALL_TIME: &str = "call_time";
 pub const CALLS: &str = "calls";
 pub const CLIENT_READS: &str = "client_reads";
 pub const CLIENT_WRITES: &str = "client_writes";
@@ -21,4 +22,6 @@ pub const RESPONSE_TIME: &str = "response_time";
 pub const REVISION: &str = "revision";
 pub const ROUND_TRIP: &str = "round_trip";
 pub const SCRAPES: &str = "scrapes";
+pub const SLOW_APPLIES: &str = "slow_applies";
+pub const SLOW_CALLS: &str = "slow_calls";
 pub const WRITES: &str = "writes";

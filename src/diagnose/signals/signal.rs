@@ -243,6 +243,10 @@ impl Signal {
         matches!(self.measure, Measure::Latency(..))
     }
 
+    pub(crate) const fn is_ratio(&self) -> bool {
+        matches!(self.measure, Measure::Ratio(..))
+    }
+
     pub(crate) const fn is_slowest_call(&self) -> bool {
         matches!(self.measure, Measure::Latency(1.0, _))
     }

@@ -1,6 +1,7 @@
 //! The table of signals: how each kind of row is measured, and which signal leads a finding.
 
 mod lives;
+mod load;
 mod stories;
 
 use std::sync::Arc;

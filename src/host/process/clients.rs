@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
 
-use super::procfs::HostProcess;
+use super::procfs::{HostProcess, number_after};
 use crate::host::files::is_same_file;
 use crate::host::sockets::tcp_sockets;
 use crate::model::Endpoint;
@@ -21,7 +21,7 @@ pub struct ConnectionReader {
     pub process: HostProcess,
     listeners: Vec<SocketAddr>,
     /// The process of each local socket, by inode. `None` if it was not found.
-    owners: HashMap<u64, Option<(u32, String)>>,
+    owners: HashMap<u64, Option<ClientName>>,
 }
 
 impl ConnectionReader {
@@ -52,17 +52,19 @@ impl ConnectionReader {
         let inodes: HashMap<_, _> = others.iter().map(|s| ((s.remote, s.local), s.inode)).collect();
         self.find_owners(accepted.iter().filter_map(|s| inodes.get(&(s.local, s.remote))).copied().collect());
 
-        let own_pid = std::process::id();
         let mut connections = Vec::new();
         for socket in accepted {
             let inode = inodes.get(&(socket.local, socket.remote));
             let name = match inode.and_then(|inode| self.owners.get(inode)?.as_ref()) {
                 None => ClientName::Address(socket.remote.ip()),
-                Some((pid, _)) if *pid == own_pid => ClientName::Etcdtop,
                 // The JSON gateway repeats the calls of its clients. In k3s, this process is the API server
                 // too.
-                Some((pid, name)) if *pid == self.process.pid && name == "etcd" => continue,
-                Some((pid, name)) => ClientName::Process { name: name.as_str().into(), pid: Some(*pid) },
+                Some(ClientName::Process { name, pid, .. })
+                    if *pid == Some(self.process.pid) && name.raw() == "etcd" =>
+                {
+                    continue;
+                }
+                Some(name) => name.clone(),
             };
             connections.push((name, socket));
         }
@@ -86,7 +88,7 @@ impl ConnectionReader {
         for process in HostProcess::find(|_| true).iter().rev() {
             for inode in process.sockets() {
                 if inodes.remove(&inode) {
-                    self.owners.insert(inode, Some((process.pid, process.name.clone())));
+                    self.owners.insert(inode, Some(client_name(process)));
                 }
             }
             if inodes.is_empty() {
@@ -94,6 +96,22 @@ impl ConnectionReader {
             }
         }
         self.owners.extend(inodes.into_iter().map(|inode| (inode, None)));
+    }
+}
+
+/// A program such as etcdctl has ended when the user looks for it. The script that runs it has not.
+fn client_name(process: &HostProcess) -> ClientName {
+    if process.pid == std::process::id() {
+        return ClientName::Etcdtop;
+    }
+    let parent = match number_after::<u32>(&process.read("status"), "PPid:") {
+        Some(pid @ 2..) => HostProcess::from_directory(process.directory.with_file_name(pid.to_string())),
+        _ => None,
+    };
+    ClientName::Process {
+        name: process.name.as_str().into(),
+        pid: Some(process.pid),
+        parent: parent.map(|parent| parent.name.into()),
     }
 }
 

@@ -58,8 +58,8 @@ pub struct MemberEvidence {
     pub host: Option<Arc<HostValue<MemberHost>>>,
     /// `None` unless the member runs on this host or in a pod, and until the log was read.
     pub log: Option<Arc<HostValue<MemberLog>>>,
-    /// The busiest is first. `None` unless the member runs on this host, and a screen or a finding needs
-    /// them.
+    /// The busiest is first. `None` unless the member runs on this host, and `diagnose`, a screen or a
+    /// finding needs them.
     pub clients: Option<Arc<HostValue<Vec<ClientLoad>>>>,
 }
 

@@ -12,6 +12,8 @@ pub enum ClientName {
     Process {
         name: UntrustedText,
         pid: Option<u32>,
+        /// The name of the program that has started it, unless that is the first process.
+        parent: Option<UntrustedText>,
     },
     Address(IpAddr),
     /// The traffic in `/metrics` that no open connection explains.
@@ -23,8 +25,11 @@ pub enum ClientName {
 impl fmt::Display for ClientName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Process { name, pid: Some(pid) } => write!(f, "{name} (pid {pid})"),
-            Self::Process { name, pid: None } => write!(f, "{name} (disconnected)"),
+            Self::Process { name, pid: Some(pid), .. } => write!(f, "{name} (pid {pid})"),
+            Self::Process { name, parent: Some(parent), .. } => {
+                write!(f, "{name} run by {parent} (disconnected)")
+            }
+            Self::Process { name, .. } => write!(f, "{name} (disconnected)"),
             Self::Address(address) => write!(f, "{address}"),
             Self::ClosedConnections => f.write_str("closed connections"),
             Self::Etcdtop => f.write_str("this etcdtop"),

@@ -70,6 +70,12 @@ pub enum RequestKind {
     Other,
 }
 
+impl RequestKind {
+    pub const fn is_read(self) -> bool {
+        matches!(self, Self::Get | Self::List)
+    }
+}
+
 /// The slow requests of one kind in one key range.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SlowRequests {
@@ -108,6 +114,11 @@ impl SlowRequests {
             (false, false) => format!("{} {}", self.kind, self.key),
             (false, true) => format!("{} {}*", self.kind, self.key),
         }
+    }
+
+    /// Returns whether the requests may still go on. A log is read every 30 s, and a rate covers 30 s more.
+    pub fn is_current(&self, now: Timestamp) -> bool {
+        time_between(self.last_at, now) <= Duration::from_secs(60)
     }
 
     /// Returns a higher value for a more likely cause. Small requests are often slow only because they wait.

@@ -84,8 +84,8 @@ impl ClientMeter {
         let mut recent = HashMap::<ClientName, ByteCounts>::new();
         for (name, bytes) in self.intervals.iter().flat_map(|(_, clients)| clients) {
             let name = match name {
-                ClientName::Process { name: program, .. } if !loads.contains_key(name) => {
-                    ClientName::Process { name: program.clone(), pid: None }
+                ClientName::Process { name: program, parent, .. } if !loads.contains_key(name) => {
+                    ClientName::Process { name: program.clone(), pid: None, parent: parent.clone() }
                 }
                 _ => name.clone(),
             };
@@ -191,7 +191,7 @@ mod tests {
             unsent: 0,
             path: crate::os::traffic::SocketPath::default(),
         };
-        (ClientName::Process { name: "app".into(), pid: Some(pid) }, traffic)
+        (ClientName::Process { name: "app".into(), pid: Some(pid), parent: None }, traffic)
     }
 
     #[test]

@@ -73,7 +73,7 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
             let finding = FindingJson::new(&view, &finding, keys);
             print_result(format, &text, &ChangeJson { at: view.at, event, finding })?;
         }
-        collector.follow_clients();
+        collector.follow_needed_clients();
         if views.changed().await.is_err() {
             return Err(eyre!("polling stopped after an internal error"));
         }

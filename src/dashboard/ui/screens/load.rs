@@ -20,7 +20,7 @@ use crate::dashboard::ui::widgets::bar::bar;
 use crate::dashboard::ui::widgets::grid::{WIDE, beside, spare_rows, stack};
 use crate::dashboard::ui::widgets::table::{Column, TablePane};
 use crate::diagnose::describe_unread_clients;
-use crate::diagnose::readings::{Aggregate, Reading, calls_by_method};
+use crate::diagnose::readings::{Aggregate, Reading, StreamedReads, calls_by_method};
 use crate::diagnose::signals::names;
 use crate::model::Bytes;
 use crate::model::host::clients::ClientOrder::{Connections, Reads, Total, Traffic, Unsent, Writes};
@@ -63,7 +63,10 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     let logs = view.members.iter().filter_map(|m| view.newest_log_of(m)).collect_vec();
     let requests = SlowRequests::sum_recent(logs.iter().flat_map(|log| &log.slow_requests), view.at);
     let mut slow = slow_requests(&requests);
-    slow.if_empty = if logs.is_empty() { "unknown without the log of a member" } else { "none" }.into();
+    slow.if_empty =
+        if logs.is_empty() { "unknown without the log of a member" } else { "none logged" }.into();
+    let streams = StreamedReads::find(state.shown.readings.iter());
+    slow.footnotes = wrap(muted(streams.map(|streams| streams.describe())), text_columns(right));
 
     let needs = [clients.height(), writes.height(), calls.height(), slow.height()];
     let chart_rows = |needs: &[u16]| u16::from(spare_rows(state, area, needs) >= 4);

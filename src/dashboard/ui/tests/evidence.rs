@@ -37,7 +37,12 @@ pub(super) fn add_load(evidence: &mut ClusterEvidence) {
     let m = &evidence.members[0];
     let clients = [
         (ClientName::Address([10, 0, 4, 17].into()), 4, 66 << 20, 2 << 10),
-        (ClientName::Process { name: "kube-apiserver".into(), pid: Some(812) }, 71, 310 << 10, 48 << 10),
+        (
+            ClientName::Process { name: "kube-apiserver".into(), pid: Some(812), parent: None },
+            71,
+            310 << 10,
+            48 << 10,
+        ),
         (ClientName::Etcdtop, 2, 34 << 10, 1 << 10),
     ];
     let loads = clients.map(|(name, connections, reads, writes)| ClientLoad {

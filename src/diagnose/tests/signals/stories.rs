@@ -17,7 +17,7 @@ use crate::model::log::{Cause, LogEvent};
 use crate::model::member::ClockOffset;
 use crate::model::metrics::{GrpcMethod, MethodStats};
 use crate::model::{Bytes, ClusterEvidence, MemberId, MemberState, MetricsSample, Revision, Term};
-use crate::testing::with_host;
+use crate::testing::{sample_log, with_host};
 
 const DAY: u64 = 86_400;
 /// A spike lasts for the 20 s before this second.
@@ -134,6 +134,11 @@ impl Workload {
         let mut log = log(&[lines], &[]);
         log.report.events =
             (1..level).map(|n| (evidence.at - ms(5_000 * (level - n)), LogEvent::Ready)).collect();
+        log.report.slow_requests = sample_log(log.read_at).report.slow_requests;
+        for lists in &mut log.report.slow_requests {
+            lists.first_at -= ms(20_000);
+            lists.largest_response = Some(Bytes(level << 20));
+        }
         evidence.of_mut(1).log = Some(Arc::new(Ok(log)));
     }
 }

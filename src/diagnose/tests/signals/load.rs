@@ -1,0 +1,117 @@
+//! Large reads, the calls of etcdtop itself, and the load of a member.
+
+use std::sync::Arc;
+
+use itertools::Itertools;
+
+use super::{Cluster, DAY, m2, method, observed, problems, reading, values};
+use crate::diagnose::history::ClusterHistory;
+use crate::diagnose::readings::{calls_by_method, read_signals};
+use crate::diagnose::resources::{MemberLoad, member_load};
+use crate::diagnose::tests::history::{always, at, extend_history, found, ms};
+use crate::model::log::entry::{RequestKind, SlowRequests};
+use crate::model::{Bytes, ClusterEvidence, Severity};
+use crate::testing::sample_log;
+
+/// Gives m2 a log with a list of `mib` at each of these seconds before now.
+fn log_lists(view: &mut ClusterEvidence, ages: &[i64], mib: u64, kind: RequestKind) {
+    let mut log = sample_log(view.at);
+    let example = log.report.slow_requests.remove(0);
+    let lists = ages.iter().map(|age| {
+        let at = view.at - jiff::SignedDuration::from_secs(*age);
+        let largest_response = Some(Bytes(mib << 20));
+        SlowRequests { first_at: at, last_at: at, kind, apply_lines: 1, largest_response, ..example.clone() }
+    });
+    log.report.slow_requests = lists.collect();
+    log.report.warnings.clear();
+    view.of_mut(1).log = Some(Arc::new(Ok(log)));
+}
+
+fn load_of_m2((view, history): &Cluster) -> MemberLoad {
+    member_load(view, &read_signals(view, history), &view.members[1])
+}
+
+#[test]
+fn large_read_is_a_note_only_while_it_is_repeated() {
+    for (ages, mib, kind, is_found) in [
+        (&[13, 8, 3][..], 19, RequestKind::List, true),
+        (&[130, 70, 10], 19, RequestKind::List, true),
+        (&[13, 8, 3], 2, RequestKind::List, false),
+        (&[13, 8, 3], 19, RequestKind::Write, false),
+        (&[50, 45, 40], 19, RequestKind::List, false),
+        // The pages of an API server that starts.
+        (&[6, 5, 4, 3], 19, RequestKind::List, false),
+    ] {
+        let found = found(&observed(DAY, 5, |_, view| log_lists(view, ages, mib, kind)));
+        let expected = Vec::from_iter(is_found.then(|| ("large_reads m2 19 MiB".to_owned(), Severity::Note)));
+        assert_eq!(found.iter().map(|f| (values(f), f.severity)).collect_vec(), expected, "{ages:?} {mib}");
+        assert!(found.iter().all(|f| f.top_load == ["slow: list /registry/pods/"]), "{found:?}");
+    }
+}
+
+#[test]
+fn repeated_large_read_explains_slow_requests() {
+    let cluster = observed(DAY, 60, |s, view| {
+        log_lists(view, &[13, 8, 3], 19, RequestKind::List);
+        m2(view).slow_applies = Some(s / 5);
+        m2(view).proposals_applied = Some(s);
+    });
+    assert_eq!(problems(&cluster), ["large_reads m2 19 MiB"]);
+}
+
+#[test]
+fn few_slow_requests_continue_a_problem_and_start_none() {
+    for (first_slow_at, expected) in [(0, &["slow_applies m2 20%"][..]), (600, &[])] {
+        let mut history = ClusterHistory::default();
+        let view = extend_history(&mut history, [0, 600, 605].into_iter(), |s, view| {
+            m2(view).started_at = Some(at(-DAY));
+            m2(view).slow_applies = Some((s - first_slow_at).max(0).unsigned_abs() / 5);
+            m2(view).proposals_applied = Some(s.unsigned_abs());
+        });
+        assert_eq!(problems(&(view, history)), expected);
+    }
+}
+
+#[test]
+fn own_polls_are_no_calls_but_a_client_in_a_loop_is() {
+    for (rate, expected) in [(2, &["Put"][..]), (300, &["MemberList", "Status", "Put"])] {
+        let cluster = observed(DAY, 10, |s, view| {
+            let own = ["Cluster/MemberList", "Maintenance/Status"].map(|name| method(name, s * rate, 0));
+            m2(view).methods = own.into_iter().chain([method("KV/Put", s, 0)]).collect();
+        });
+        let (view, history) = &cluster;
+        let readings = read_signals(view, history);
+        let names = calls_by_method(&readings, view, history).iter().map(|calls| calls.name).collect_vec();
+        assert_eq!(names, expected);
+        assert_eq!(reading(&cluster, "all_calls").now.map(|now| now.number), Some(1.0));
+    }
+}
+
+#[test]
+fn range_stream_is_a_read_and_is_slow_only_if_etcd_measures_it() {
+    for (is_extensive, slow) in [(true, Some(10)), (false, None)] {
+        let load = load_of_m2(&observed(DAY, 10, |s, view| {
+            let mut streams = method("KV/RangeStream", s + 1, 0);
+            streams.1.handling = is_extensive.then(|| always(ms(590), s + 1));
+            m2(view).methods = vec![method("KV/Range", s * 2, 0), streams];
+            m2(view).client_sent = Some(s << 20);
+            m2(view).slow_applies = Some(0);
+            m2(view).proposals_applied = Some(s);
+        }));
+        assert_eq!((load.reads_per_second, load.slow_requests), (Some(3.0), slow));
+        let top = load.describe_top().unwrap();
+        assert!(top.contains("RangeStream") && top.contains("p99") == is_extensive, "{top}");
+    }
+}
+
+#[test]
+fn one_scrape_gives_no_rate_but_the_log_gives_the_top_request() {
+    let load = load_of_m2(&observed(DAY, 0, |_, view| {
+        log_lists(view, &[3], 19, RequestKind::List);
+        m2(view).methods = vec![method("KV/Range", 9_000, 0)];
+        m2(view).client_sent = Some(1 << 40);
+    }));
+    assert_eq!((load.reads_per_second, load.sent_bytes_per_second, load.slow_requests), (None, None, None));
+    let top = load.top_request.unwrap();
+    assert_eq!((top.prefix.as_str(), top.largest_response), ("/registry/pods/", Some(Bytes(19 << 20))));
+}
