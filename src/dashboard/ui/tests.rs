@@ -320,7 +320,7 @@ fn dialogs_match_stored_screens() {
 fn paused_display_shows_one_view() {
     let mut s = state(&[healthy(3), healthy(3)]);
     press(&mut s, "p");
-    for keys in ["1", "2", "enter", "3", "4", "7"] {
+    for keys in ["1", "2", "enter", "3", "4", "7", "8"] {
         press(&mut s, keys);
         let before = text(&mut s, 120, 40);
         for second in 10..30 {
@@ -350,7 +350,7 @@ fn ascii_screens_have_only_ascii() {
     for (name, views) in FIXTURES.iter().filter(|(name, _)| *name != "hostile") {
         let mut s = state(&views());
         s.display.style.symbols = SymbolSet::Ascii;
-        for keys in ["1", "2", "enter", "3", "4", "7", "?", "esc :", "esc e"] {
+        for keys in ["1", "2", "enter", "3", "4", "7", "8", "?", "esc :", "esc e"] {
             press(&mut s, keys);
             let shown = text(&mut s, 120, 40);
             assert!(shown.is_ascii(), "{name}, {keys}:\n{shown}");
@@ -366,7 +366,7 @@ fn mono_screens_have_no_color() {
     for (_, views) in FIXTURES {
         let mut s = state(&views());
         s.display.style.theme = ThemeName::Mono;
-        for keys in ["1", "2", "enter", "3", "4", "7", "?", "esc :", "esc e"] {
+        for keys in ["1", "2", "enter", "3", "4", "7", "8", "?", "esc :", "esc e"] {
             press(&mut s, keys);
             s.display.size = (120, 40);
             let buffer = buffer(&s, 120, 40);
@@ -399,7 +399,7 @@ fn member_states_are_readable_at_80x24() {
 #[test]
 fn control_characters_of_a_cluster_are_escaped() {
     let mut s = state(&[hostile()]);
-    for keys in ["g", "2", "enter", "3", "4", "7"] {
+    for keys in ["g", "2", "enter", "3", "4", "7", "8"] {
         press(&mut s, keys);
         for (width, height) in [(80, 24), (200, 50)] {
             let shown = text(&mut s, width, height);

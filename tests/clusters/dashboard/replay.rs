@@ -181,7 +181,7 @@ fn draw_screens(state: &mut State) -> Vec<Buffer> {
     let toast = state.toasts.current.take();
     let mut buffers = Vec::new();
     state.display.size = (120, 40);
-    for key in ["2", "enter", "3", "4", "5", "6", "7", "1"] {
+    for key in ["2", "enter", "3", "4", "5", "6", "7", "8", "1"] {
         update(state, Message::Key(Key::parse(key).unwrap()));
         let mut buffer = Buffer::empty(Rect::new(0, 0, 120, 40));
         ui::draw(state, buffer.area, &mut buffer);

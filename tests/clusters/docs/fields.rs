@@ -15,9 +15,16 @@ use crate::support::operate::fill;
 
 type FieldPaths = BTreeSet<String>;
 
+/// These are null or have fields, depending on what else runs on the machine.
+const DEPEND_ON_MACHINE: [&str; 3] =
+    ["kernel_messages", "resources[].load.top_client", "resources[].load.top_request"];
+
 /// Adds the paths of all fields, such as `members[].id`.
 fn add_field_paths(value: &Value, at: &str, found: &mut FieldPaths) {
     match value {
+        _ if DEPEND_ON_MACHINE.contains(&at) => {
+            found.insert(at.to_owned());
+        }
         Value::Object(fields) => {
             for (name, value) in fields {
                 let below = if at.is_empty() { name.clone() } else { format!("{at}.{name}") };

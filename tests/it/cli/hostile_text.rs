@@ -180,7 +180,7 @@ async fn hostile_cluster_cannot_control_the_dashboard_terminal() {
         let mut p = Pty::etcdtop(200, 50, &["--endpoints", &address]);
         p.wait("m1\\x1b]52");
         // Every screen, a plan, and the clipboard.
-        for key in ["2", "\r", "3", "4", "5", "6", "7", "1"] {
+        for key in ["2", "\r", "3", "4", "5", "6", "7", "8", "1"] {
             p.keys(key);
             p.wait_until("the screen with the hostile name", |s| s.contains("x1b]52"));
         }

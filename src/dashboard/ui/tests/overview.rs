@@ -268,9 +268,10 @@ fn no_sentence_is_cut_at_80_columns() {
     let mut cut = Vec::new();
     let cut_at_end = |line: &str| line.ends_with('…') || line.contains("… ");
     let states = FIXTURES.iter().map(|(name, views)| (*name, state(&views()))).collect_vec();
-    for ((name, start), keys) in
-        iproduct!(&states, ["1", "2", "3", "4", "5", "6", "7", "enter", "c", "d", "D", "s", "R", "?", ":"])
-    {
+    for ((name, start), keys) in iproduct!(
+        &states,
+        ["1", "2", "3", "4", "5", "6", "7", "8", "enter", "c", "d", "D", "s", "R", "?", ":"]
+    ) {
         let mut s = start.clone();
         press(&mut s, keys);
         let shown = text(&mut s, 80, 24);

@@ -64,7 +64,7 @@ fn screens(state: &mut State) -> Vec<ratatui::buffer::Buffer> {
     let toast = state.toasts.current.take();
     let mut shown = Vec::new();
     state.display.size = (140, 45);
-    for keys in ["2", "enter", "3", "4", "5", "6", "7", "1"] {
+    for keys in ["2", "enter", "3", "4", "5", "6", "7", "8", "1"] {
         press(state, keys);
         shown.push(buffer(state, 140, 45));
     }
