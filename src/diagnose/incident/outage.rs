@@ -77,10 +77,9 @@ pub(super) fn fold_outage(evidence: &ClusterEvidence, findings: &mut Vec<Finding
 /// its host or its settings keeps it down. They return if the quorum is still lost after that repair.
 pub(super) fn drop_needless_recovery(evidence: &ClusterEvidence, findings: &mut Vec<Finding>) {
     let Some((etcd, row)) = evidence.local_row() else { return };
-    let is_intact = etcd
-        .data
-        .as_ref()
-        .is_some_and(|data| data.db.is_some() && data.wal.is_some() && data.damage().is_none());
+    // In a crash loop, the next process can have locked the db, which then is not verified.
+    let is_intact = etcd.db_size.is_some()
+        && etcd.data.as_ref().is_some_and(|data| data.wal.is_some() && data.damage().is_none());
     let has_cause = findings.iter().any(|f| {
         f.layer == Some(Layer::Process)
             && f.life.is_lasting()
