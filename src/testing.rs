@@ -13,7 +13,7 @@ use crate::lab::view::{ActionChoice, CoachEvent, CoachView, ScenarioState, Watch
 use crate::model::cluster::fleet::{ClusterSummary, ContextRow};
 use crate::model::cluster::hashes::{HashCheck, MemberHash};
 use crate::model::host::usage::{Consumer, ConsumerName, DiskRates, DiskTraffic, HostUsage, Pressure};
-use crate::model::host::{CpuWait, DataDisk, Disk, HostMemory, MemberHost, StorageFlags};
+use crate::model::host::{CpuWait, DataDisk, DiskDevice, HostMemory, MemberHost, StorageFlags};
 use crate::model::metrics::Histogram;
 use crate::model::{
     Alarm, AlarmKind, Bytes, ClusterEvidence, ClusterId, ClusterView, Endpoint, MemberId, MemberState,
@@ -566,7 +566,7 @@ pub(crate) fn with_host(
             used: Bytes(30 << 30),
             db_bytes: Some(Bytes(900 << 20)),
             wal_bytes: Some(Bytes(384 << 20)),
-            disks: vec![Disk { name: "nvme0n1".into(), number: "259:0".into(), is_rotational: false }],
+            disks: vec![DiskDevice { name: "nvme0n1".into(), number: "259:0".into(), is_rotational: false }],
             inode_use: None,
             wal_free: None,
             file_system: Some("ext4".into()),

@@ -78,7 +78,7 @@ impl Collector {
             self.follow_clients();
             // On a slow host, the member is found only now.
             if self.is_usage_wanted && self.usage_task.is_none() {
-                self.read_usage(Duration::ZERO).await;
+                self.follow_usage(Duration::ZERO).await;
             }
         }
     }
@@ -106,7 +106,7 @@ impl Collector {
     }
 
     /// Reads all processes of this host from now on, if it has a member. Waits at most `limit` for the first reading.
-    pub async fn read_usage(&mut self, limit: Duration) {
+    pub async fn follow_usage(&mut self, limit: Duration) {
         self.is_usage_wanted = true;
         if self.view.members.iter().any(|m| self.view.is_local(m)) {
             let poll = self.poll.handle();
@@ -116,9 +116,9 @@ impl Collector {
     }
 
     /// Reads all processes of this host only while a finding needs them.
-    pub async fn follow_usage(&mut self) {
+    pub async fn follow_needed_usage(&mut self) {
         if self.diagnose(Sources::default()).findings.iter().any(Finding::needs_usage) {
-            self.read_usage(HOST_TIMEOUT).await;
+            self.follow_usage(HOST_TIMEOUT).await;
         } else {
             self.is_usage_wanted = false;
             self.usage_task = None;

@@ -105,7 +105,9 @@ impl MemberResources {
 
 fn blind_spot(evidence: &ClusterEvidence, m: &MemberView) -> Option<String> {
     Some(match evidence.usage_beside(m) {
-        Some(usage) if usage.span.is_zero() => "the consumers of disk and CPU need a longer --for".into(),
+        Some(usage) if usage.span.is_zero() => {
+            "use a longer --for to see the top consumers of disk and CPU".into()
+        }
         Some(usage) => usage.blind_spot?.into(),
         None if evidence.is_local(m) => "the processes of this host were not read".into(),
         None if evidence.can_host_tell_more(m) => {

@@ -64,16 +64,16 @@ pub(super) async fn output(
 ) -> Result<Output, KubectlError> {
     let kubectl =
         command(&programs::find("kubectl")?)?.args(flags(context)).args(arguments).stdin(stdin).spawn()?;
-    let mut group = ProcessGroup(kubectl.id().and_then(|id| Pid::from_raw(id.cast_signed())));
+    let mut group = ChildGroup(kubectl.id().and_then(|id| Pid::from_raw(id.cast_signed())));
     let output = timeout(limit, kubectl.wait_with_output()).await.map_err(|_| KubectlError::NoResponse)?;
     group.0 = None;
     Ok(output?)
 }
 
 /// Kills a kubectl that has not ended, together with the program of its login.
-struct ProcessGroup(Option<Pid>);
+struct ChildGroup(Option<Pid>);
 
-impl Drop for ProcessGroup {
+impl Drop for ChildGroup {
     fn drop(&mut self) {
         if let Some(leader) = self.0 {
             // The process may have ended just now.

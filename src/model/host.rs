@@ -84,7 +84,7 @@ pub struct DataDisk {
     pub wal_bytes: Option<Bytes>,
     pub file_system: Option<UntrustedText>,
     /// The whole disks below the db and the WAL. Empty if their file systems have no block device.
-    pub disks: Vec<Disk>,
+    pub disks: Vec<DiskDevice>,
     pub kind: HostValue<&'static str>,
     /// Share of the time since the last reading in which one of `disks` had a request of any program.
     pub busy: HostValue<f64>,
@@ -104,9 +104,9 @@ impl DataDisk {
     }
 }
 
-/// A block device that is no partition, logical volume or RAID.
+/// A block device that is not a partition, a logical volume or a RAID.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Disk {
+pub struct DiskDevice {
     /// Its name in `/dev`.
     pub name: UntrustedText,
     /// `MAJOR:MINOR`.

@@ -81,6 +81,9 @@ impl LogError {
     /// Returns the words of the quote, which can be paths, addresses and flags. They are not safe to print.
     pub(crate) fn words(&self) -> impl Iterator<Item = &str> {
         let words = self.quote.raw().split([' ', '"', '\'', ',', ';', '(', ')', '=']);
+        // In `--election-timeout[1000ms]`, the value follows the flag.
+        let words = words
+            .map(|word| if word.starts_with('-') { word.split('[').next().unwrap_or(word) } else { word });
         words.map(|word| word.trim_end_matches([':', '.'])).unique()
     }
 }

@@ -182,7 +182,7 @@ pub struct MethodStats {
     /// client leaves.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<(UntrustedText, u64)>,
-    /// A stream counts when it ends, and its duration says nothing. `RangeStream` is one read, and no stream.
+    /// A stream counts when it ends, and its duration says nothing. `RangeStream` is one read, not a stream.
     pub stream: bool,
     /// `grpc_server_handling_seconds`, but not of a stream. etcd exports it only with `--metrics=extensive`.
     pub handling: Option<Histogram>,

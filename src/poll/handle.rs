@@ -268,7 +268,7 @@ impl PollHandle {
                 let started_at = Instant::now();
                 _attached = poll.host.read_usage(&reader, &poll.view()).await;
                 // A host with very many processes must not lose more than a tenth of a core to this.
-                sleep(pause.max(started_at.elapsed() * 10).min(HOST_INTERVAL)).await;
+                sleep(pause.max(started_at.elapsed() * 10)).await;
                 pause = USAGE_INTERVAL;
             }
         }])

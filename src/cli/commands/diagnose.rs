@@ -116,7 +116,7 @@ pub async fn observe<'k>(
     let end = Instant::now() + args.duration;
     if reads_host && !args.duration.is_zero() {
         collector.read_sources(reach, FIRST_ANSWER_TIMEOUT).await;
-        collector.read_usage(FIRST_USAGE_TIMEOUT).await;
+        collector.follow_usage(FIRST_USAGE_TIMEOUT).await;
         // A step that the change makes necessary is wrong if the user accepts that change.
         if !args.accept_change {
             let snapshot = latest_snapshot(settings, &collector.view, &lister).await;
@@ -133,7 +133,7 @@ pub async fn observe<'k>(
             .wrap_err("the change was not accepted")?;
     }
     collector.read_sources(reach, Duration::MAX).await;
-    collector.read_usage(HOST_TIMEOUT).await;
+    collector.follow_usage(HOST_TIMEOUT).await;
     collector.warn_if_incomplete();
     let view = &collector.view;
     let hashes = if args.hashkv { Some(hash_check::run(settings, view, &poll, &dialer).await) } else { None };

@@ -3,7 +3,7 @@
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::{Culprit, Finding, MemberKey, Pane};
-use crate::diagnose::signals::{all_signals, names};
+use crate::diagnose::signals::names;
 use crate::model::host::cores;
 use crate::model::host::usage::{Consumer, HostUsage, Resource};
 use crate::model::log::Cause;
@@ -22,7 +22,7 @@ pub(super) fn add_culprit(input: &Evidence<'_>, finding: &mut Finding) {
     if finding.is_unavailability() && members.len() > 1 {
         members.retain(|m| input.stall_of(m).is_some());
     }
-    let proven = resource_of(finding);
+    let proven = resource_of(input, finding);
     let Some(resource) = proven.or_else(|| suspect_of_delays(input, finding, members.first()?)) else {
         return;
     };
@@ -33,26 +33,10 @@ pub(super) fn add_culprit(input: &Evidence<'_>, finding: &mut Finding) {
     }
     let Some(m) = local.first() else { return };
     finding.pane = Pane::Host;
-    if resource == Resource::Space {
-        return add_space(view, finding, m);
-    }
-    if resource == Resource::Cpu && is_throttled(view, m) {
-        return;
-    }
-    let usage = view.usage_beside(m);
-    let found = usage.filter(|_| finding.life.is_lasting()).and_then(|usage| find(view, usage, resource, m));
-    match (found, &finding.culprit, usage) {
-        (Some(culprit), ..) => {
-            finding.observations.insert(0, culprit.line.clone());
-            finding.culprit = Some(culprit);
-        }
-        (None, Some(earlier), _) => finding.observations.insert(0, sentence!("earlier: {}", &earlier.line)),
-        (None, None, Some(usage)) => finding.observations.extend(describe_absence(view, usage, resource, m)),
-        (None, None, None) if resource != Resource::Memory && finding.next.action().is_none() => {
-            let look = format!("see the top consumers of the {resource}");
-            finding.next.insert_after_actions(NextStep::with_action(look, Action::ShowHost));
-        }
-        (None, None, None) => {}
+    match resource {
+        Resource::Space => add_space(view, finding, m),
+        Resource::Cpu if is_throttled(view, m) => {}
+        _ => add_consumer(view, finding, resource, m),
     }
     if let Some(culprit) = &finding.culprit {
         finding.resource = Some(resource);
@@ -63,16 +47,29 @@ pub(super) fn add_culprit(input: &Evidence<'_>, finding: &mut Finding) {
     }
 }
 
+/// Only a problem that lasts is compared with the consumers of now.
+fn add_consumer(view: &ClusterEvidence, finding: &mut Finding, resource: Resource, m: &MemberView) {
+    let usage = if finding.life.is_lasting() { view.usage_beside(m) } else { None };
+    if let Some(culprit) = usage.and_then(|usage| find(view, usage, resource, m)) {
+        finding.observations.insert(0, culprit.line.clone());
+        finding.culprit = Some(culprit);
+    } else if let Some(earlier) = &finding.culprit {
+        finding.observations.insert(0, sentence!("earlier: {}", &earlier.line));
+    } else if let Some(usage) = usage {
+        finding.observations.extend(describe_absence(view, usage, resource, m));
+    } else if view.host_usage.is_none() && resource != Resource::Memory && finding.next.action().is_none() {
+        let look = format!("see the top consumers of the {resource}");
+        finding.next.insert_after_actions(NextStep::with_action(look, Action::ShowHost));
+    }
+}
+
 /// Only the cause counts. The findings that it explains can be about anything.
-fn resource_of(finding: &Finding) -> Option<Resource> {
+fn resource_of(input: &Evidence<'_>, finding: &Finding) -> Option<Resource> {
     match finding.cause {
         Some(Cause::SlowDisk) => Some(Resource::Disk),
         Some(Cause::DiskFull) => Some(Resource::Space),
         Some(Cause::OutOfMemory) => Some(Resource::Memory),
-        _ => {
-            let (name, _) = finding.signal.as_ref()?;
-            all_signals().find(|signal| signal.name == *name)?.resource
-        }
+        _ => input.signal_of(finding)?.resource,
     }
 }
 
@@ -97,8 +94,10 @@ fn advise_on_other_host(
     resource: Resource,
     m: Option<&MemberView>,
 ) {
+    if !matches!(resource, Resource::Disk | Resource::Cpu) {
+        return;
+    }
     let host = match m {
-        _ if !matches!(resource, Resource::Disk | Resource::Cpu) => return,
         Some(m) if view.can_host_tell_more(m) => sentence!("the host of {}", m),
         None if view.installation().row().can_inspect_host => "its host".into(),
         _ => return,
@@ -129,14 +128,9 @@ fn find(view: &ClusterEvidence, usage: &HostUsage, resource: Resource, m: &Membe
         line.push(format!("; etcd {amount}"));
     }
     let stop = NextStep::from(format!("stop or limit {consumer}"));
-    let step = match resource {
-        _ if consumer.is_essential => None,
-        Resource::Disk if usage.disk.is_none() && !consumer.is_per_disk => {
-            Some(stop.only_if("if it uses the disk of etcd"))
-        }
-        _ => Some(stop),
-    };
-    Some(Culprit { name: consumer.to_string(), line, step })
+    let has_unknown_disk = resource == Resource::Disk && usage.disk.is_none() && !consumer.is_per_disk;
+    let stop = if has_unknown_disk { stop.only_if("if it uses the disk of etcd") } else { stop };
+    Some(Culprit { name: consumer.to_string(), line, step: (!consumer.is_essential).then_some(stop) })
 }
 
 fn describe(usage: &HostUsage, consumer: &Consumer, resource: Resource, m: &MemberView) -> Sentence {

@@ -9,9 +9,11 @@ use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::{Finding, Layer, Pane};
 use crate::diagnose::log::JudgedLog;
 use crate::diagnose::readings::{Reading, StreamedReads};
+use crate::diagnose::signals::names;
 use crate::model::host::clients::{ClientLoad, ClientOrder};
 use crate::model::log::Cause;
 use crate::model::log::entry::{RequestKind, SlowRequests};
+use crate::model::metrics::NOW;
 use crate::model::units::{latency, thousands};
 use crate::model::{Bytes, MemberView, Sentence, sentence};
 
@@ -52,6 +54,7 @@ fn add_top_load(input: &Evidence<'_>, finding: &mut Finding) {
             || finding.life.episodes.last().is_none_or(|own| own.from <= part.last_at)
     });
     let logged = logged.filter(|part| match order {
+        _ if large_read(finding).is_some() => part.is_large_read(),
         ClientOrder::Reads => part.kind.is_read(),
         ClientOrder::Writes => part.kind == RequestKind::Write,
         order => order == ClientOrder::Traffic,
@@ -81,6 +84,12 @@ fn add_top_load(input: &Evidence<'_>, finding: &mut Finding) {
     }
 }
 
+/// Returns the size in bytes, if the finding is about a large read that is repeated.
+fn large_read(finding: &Finding) -> Option<f64> {
+    let (name, _) = finding.signal.as_ref()?;
+    if *name == names::LARGE_READS { Some(finding.measurement?.value) } else { None }
+}
+
 /// The load can pause, use short connections, or go to another member. The top client is then a harmless one.
 fn is_main_client(input: &Evidence<'_>, finding: &Finding, client: &ClientLoad, order: ClientOrder) -> bool {
     let (least, signals): (u64, &[&str]) = match order {
@@ -95,6 +104,10 @@ fn is_main_client(input: &Evidence<'_>, finding: &Finding, client: &ClientLoad, 
         .iter()
         .filter(|r| signals.contains(&r.signal.name) && finding.members.contains(&r.member));
     let value = client.value(order);
+    // The log can have a read from before the first reading of the clients.
+    if large_read(finding).is_some_and(|size| Bytes(value).as_f64() * NOW.as_secs_f64() < 0.8 * size) {
+        return false;
+    }
     value >= least && Bytes(value).as_f64() >= counted.map(Reading::number).fold(0.0, f64::max) / 4.0
 }
 

@@ -5,6 +5,7 @@ use itertools::Itertools;
 use crate::advice::causes::CauseKind;
 use crate::advice::next_step::NextStep;
 use crate::diagnose::finding::{Finding, Layer, MemberKey, OutageRole};
+use crate::model::log::Cause;
 use crate::model::{ClusterEvidence, MemberState, MemberView, Outage, Part, Severity, sentence};
 
 fn includes_outage(finding: &Finding) -> bool {
@@ -86,6 +87,8 @@ pub(super) fn drop_needless_recovery(evidence: &ClusterEvidence, findings: &mut 
             && f.members.contains(&MemberKey::of(row))
             && f.next.copies().is_empty()
             && f.cause.is_some_and(|cause| cause.row().kind == CauseKind::Exit && cause.rules_out_damage())
+            // The files of a failing disk can still be read, but its member may never start again.
+            && f.cause != Some(Cause::DiskFails)
     });
     if is_intact && has_cause {
         findings.retain(|f| f.is_problem() || !f.is_alternative());

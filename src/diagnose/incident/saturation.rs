@@ -1,15 +1,11 @@
 //! A saturated resource of a host is a note while it harms no client, and a warning while requests are slow.
 
-use std::time::Duration;
-
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::{Finding, Layer, MemberKey};
+use crate::diagnose::signals::Signal;
 use crate::model::log::entry::SlowRequests;
-use crate::model::units::time_between;
 use crate::model::{MemberView, Severity};
 
-/// A log is read every 30 s.
-const MAX_REQUEST_AGE: Duration = Duration::from_secs(60);
 /// Fewer slow requests are a hiccup.
 const MIN_SLOW_REQUESTS: u64 = 3;
 
@@ -21,6 +17,10 @@ pub(in crate::diagnose) fn raise_saturation(input: &Evidence<'_>, found: &mut [F
             finding.severity = Severity::Warning;
             finding.explains_up_to = Some(Severity::Critical);
             finding.can_wait = false;
+            // Below that level, a limit explains neither a slow disk nor a slow network.
+            if !is_stall(input, finding) {
+                finding.layer = finding.layer.max(Some(Layer::Cpu));
+            }
         }
     }
 }
@@ -29,9 +29,9 @@ fn is_harmful(input: &Evidence<'_>, note: &Finding, all: &[Finding]) -> bool {
     if note.is_problem() || !note.life.is_lasting() {
         return false;
     }
-    let Some(signal) = input.signal_of(note).filter(|signal| signal.is_saturation()) else { return false };
-    // At this level, each request waits.
-    let is_stall = note.measurement.zip(signal.stall).is_some_and(|(now, stall)| now.value >= stall);
+    if !input.signal_of(note).is_some_and(Signal::is_saturation) {
+        return false;
+    }
     let has_symptom = all.iter().any(|f| {
         f.is_problem()
             && f.life.is_lasting()
@@ -39,7 +39,15 @@ fn is_harmful(input: &Evidence<'_>, note: &Finding, all: &[Finding]) -> bool {
             && (f.rule().is_symptom)(f, input)
             && f.is_about_any(&note.members)
     });
-    is_stall || has_symptom || note.rows(input.view).into_iter().any(|m| has_slow_requests(input, m))
+    is_stall(input, note)
+        || has_symptom
+        || note.rows(input.view).into_iter().any(|m| has_slow_requests(input, m))
+}
+
+/// Returns whether the value is so high that each request waits.
+fn is_stall(input: &Evidence<'_>, finding: &Finding) -> bool {
+    let level = input.signal_of(finding).and_then(|signal| signal.stall);
+    finding.measurement.zip(level).is_some_and(|(now, level)| now.value >= level)
 }
 
 fn has_slow_requests(input: &Evidence<'_>, m: &MemberView) -> bool {
@@ -50,6 +58,6 @@ fn has_slow_requests(input: &Evidence<'_>, m: &MemberView) -> bool {
         is_near && is_delay && reading.problem.as_ref().is_some_and(|problem| problem.life.is_lasting())
     });
     let logged = input.view.log_of(m).into_iter().flat_map(|log| &log.slow_requests);
-    let recent = logged.filter(|part| time_between(part.last_at, input.view.at) <= MAX_REQUEST_AGE);
+    let recent = logged.filter(|part| part.is_current(input.view.at));
     is_measured || recent.map(SlowRequests::count).sum::<u64>() >= MIN_SLOW_REQUESTS
 }

@@ -112,6 +112,8 @@ pub(super) fn is_meaningless(samples: &SignalSamples<'_>) -> bool {
         Subject::Peer(id) if signal.scope == Scope::Peer => {
             !is_stable(samples, member) || !view.member(*id).is_some_and(|peer| is_stable(samples, peer))
         }
+        // The time of a streamed list includes the waits for its client.
+        Subject::Method(method) if signal.is_latency() => method.is_streamed_read(),
         // The metrics are those of a larger program.
         _ if signal.is_scraped() && matches!(signal.layer, Layer::Cpu | Layer::Memory) => {
             view.installation().row().embedded_in.is_some()

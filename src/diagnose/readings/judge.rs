@@ -14,6 +14,7 @@ use crate::diagnose::history::Period;
 use crate::diagnose::history::series::{after, average, calls, increase, window, within};
 use crate::diagnose::signals::{Measure, Scope, float};
 use crate::model::Severity;
+use crate::model::log::Cause;
 use crate::model::metrics::NOW;
 use crate::model::metrics::quantity::Quantity;
 use crate::model::units::time_between;
@@ -107,7 +108,10 @@ fn judge_counter(reading: &mut Reading, samples: &SignalSamples<'_>, excuses: &E
         return Some(severity.min(limits.severity(proof)?));
     }
     if increase(longer.iter().copied()) < MIN_EVENTS {
-        // A short command sees few events. They continue the problem of the time since the last command.
+        if samples.signal.cause != Some(Cause::SlowRequests) {
+            return None;
+        }
+        // A short command sees few slow requests. They continue the problem of the time since the last command.
         let mut recent = within(samples.periods, 2 * NOW, samples.view.at).iter().filter(is_counted);
         let earlier = recent.rfind(|period| period.sum >= MIN_EVENTS)?;
         return Some(severity.min(limits.severity(earlier.max)?));

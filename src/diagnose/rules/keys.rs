@@ -48,7 +48,7 @@ const MAX_FIGHTS: usize = 3;
 type Measure = fn(&WriteCounts) -> u64;
 
 /// The writer, or else the resource, that has more than half of the writes or bytes.
-struct Culprit<'a> {
+struct TopWriter<'a> {
     writer: Option<&'a WriterName>,
     resource: &'a KeyGroup,
     counts: &'a WriteCounts,
@@ -56,7 +56,7 @@ struct Culprit<'a> {
     hot_group: Option<&'a KeyGroup>,
 }
 
-impl<'a> Culprit<'a> {
+impl<'a> TopWriter<'a> {
     fn find(report: &'a WriteReport, measure: Measure) -> Option<Self> {
         let writers = report.writers.iter().map(|(writer, counts)| (Some(writer), &writer.resource, counts));
         // Kubernetes often only reacts to the writes of another client.
@@ -169,7 +169,7 @@ fn writers_fight(input: &Evidence<'_>, found: &mut FindingCollector) {
 
 /// Returns the largest fight of a culprit, if fights explain at least a quarter of what it writes.
 /// To stop only one side would be wrong advice. But a small fight must not hide a loop on other keys.
-fn fight_of<'a>(report: &'a WriteReport, culprit: &Culprit<'_>) -> Option<&'a (KeyGroup, WriteCounts)> {
+fn fight_of<'a>(report: &'a WriteReport, culprit: &TopWriter<'_>) -> Option<&'a (KeyGroup, WriteCounts)> {
     let own = fights(report).filter(|(key, counts)| {
         let is_rival = counts.rivals().iter().any(|rival| Some(rival.raw()) == culprit.name());
         is_rival && key.path.starts_with(&culprit.resource.path)
@@ -182,10 +182,10 @@ fn fight_of<'a>(report: &'a WriteReport, culprit: &Culprit<'_>) -> Option<&'a (K
 
 fn dominant_writer(input: &Evidence<'_>, found: &mut FindingCollector) {
     let Some(report) = input.current_writes() else { return };
-    let by_count = Culprit::find(report, WriteCounts::writes)
+    let by_count = TopWriter::find(report, WriteCounts::writes)
         .and_then(|culprit| Some((describe_share(report, culprit.counts.writes(), 0.5)?, culprit)));
     // One large write is not a loop.
-    let by_bytes = Culprit::find(report, |counts| counts.bytes.0)
+    let by_bytes = TopWriter::find(report, |counts| counts.bytes.0)
         .filter(|c| c.counts.writes() > 1 && report.rate(c.counts.bytes.0) >= MIN_BYTE_RATE)
         .map(|culprit| {
             let part = percent(share(culprit.counts.bytes.0, report.total.bytes.0));
@@ -216,7 +216,7 @@ fn filled_by_writer(input: &Evidence<'_>, found: &mut FindingCollector) {
         return;
     }
     let Some(report) = kept else { return };
-    let Some(culprit) = Culprit::find(report, |counts| counts.bytes.0) else { return };
+    let Some(culprit) = TopWriter::find(report, |counts| counts.bytes.0) else { return };
     let size = culprit.counts.bytes;
     let part = percent(size.share_of(report.total.bytes));
     let part = format!("{part} of the kept bytes ({size}){}", measured(input, report.at));

@@ -82,14 +82,14 @@ pub(super) static SIGNALS: &[Signal] = &[
         ..ROW
     },
     Signal {
-        name: "large_reads",
+        name: names::LARGE_READS,
         label: Some("repeated large read"),
         layer: Layer::Load,
         unit: Unit::Bytes,
         source: "its log",
         needs_host: true,
         measure: Level(largest_repeated_read),
-        limits: Limits::note(5.0 * MIB),
+        limits: Limits::note(SlowRequests::LARGE.as_f64()),
         text: "clients repeat a slow read of {}",
         past_text: "clients repeated a slow read of {}",
         meaning: "The largest response of a read that etcd logs as slow again and again. etcd builds each \
@@ -485,7 +485,7 @@ fn largest_repeated_read(evidence: &ClusterEvidence, m: &MemberView) -> Option<f
         return None;
     }
     let log = evidence.known_log(m)?;
-    let reads = log.report.slow_requests.iter().filter(|part| part.kind.is_read());
+    let reads = log.report.slow_requests.iter().filter(|part| part.is_large_read());
     let repeated = SlowRequests::sum_recent(reads, log.read_at).into_iter().filter(|sum| {
         sum.count() >= MIN_READS
             && time_between(sum.first_at, sum.last_at) >= MIN_SPAN

@@ -17,6 +17,7 @@ pub const FSYNC: &str = "fsync";
 pub const HOST_CPU: &str = "host_cpu";
 pub const HOST_MEMORY: &str = "host_memory";
 pub const IN_USE: &str = "in_use";
+pub const LARGE_READS: &str = "large_reads";
 pub const LEADER_CHANGES: &str = "leader_changes";
 pub const LEADER_MOVES: &str = "leader_moves";
 pub const LOST_CONNECTIONS: &str = "lost_connections";

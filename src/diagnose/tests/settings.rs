@@ -121,6 +121,21 @@ fn proxy_counts_only_for_the_scheme_of_peers_outside_of_no_proxy() {
 }
 
 #[test]
+fn proxy_is_a_warning_only_if_a_peer_runs() {
+    use crate::model::MemberState::{NoLeader, Refused};
+    for (peers, severity) in [(NoLeader, Warning), (Refused, Note)] {
+        let found = found(&[], |view, report| {
+            for (m, state) in view.members.iter_mut().zip([NoLeader, peers, peers]) {
+                m.state = state;
+            }
+            view.members[1].peer_urls = vec!["https://10.0.0.2:2380".into()];
+            report.files.places = vec![place("HTTPS_PROXY", "HTTPS_PROXY", "p:1")];
+        });
+        assert!(found.contains(&(RuleId::UrlUnusable, severity)), "{peers:?}: {found:?}");
+    }
+}
+
+#[test]
 fn initial_cluster_counts_only_for_a_member_that_has_started_alone() {
     assert_eq!(found(&[], |_, _| {}), []);
     let alone = |id, url: &str| {

@@ -134,9 +134,10 @@ impl<'a> PlaceReader<'a> {
             let is_config = self.config.as_ref() == Some(&file.path);
             for (word, line) in file.words() {
                 let is_name = word.trim_start_matches('-') == name;
+                let is_flag = is_name && (is_config || word.starts_with('-'));
                 let is_match = match &argument {
                     Some(argument) => is_name && line.contains(argument),
-                    None => is_name && (is_config || word.starts_with('-')) || word == variable,
+                    None => is_flag || word == variable,
                 };
                 if is_match {
                     found.push((!line.contains(value), word, file.path.as_path()));
@@ -192,6 +193,10 @@ impl<'a> PlaceReader<'a> {
 
     fn variables(&self) -> Vec<SettingPlace> {
         let environment = self.environment();
+        // A container inherits nothing from systemd.
+        let is_service = self.setup.container.is_none() && self.setup.pod.is_none();
+        let of_systemd = if is_service { manager_files(self.host) } else { Vec::new() };
+        let of_systemd = of_systemd.into_iter().map(|path| SettingsFile::read(self.host, path)).collect_vec();
         let mut places = Vec::new();
         for name in VARIABLES {
             // Go reads the variables of a proxy in lower case too, and the upper case wins.
@@ -199,8 +204,6 @@ impl<'a> PlaceReader<'a> {
             let spellings = [name.to_owned()].into_iter().chain(lower);
             let mut set = spellings.filter_map(|spelling| environment.get_key_value(&spelling));
             let Some((spelling, value)) = set.find(|(_, value)| !value.is_empty()) else { continue };
-            let of_systemd = manager_files(self.host).into_iter().map(|f| SettingsFile::read(self.host, f));
-            let of_systemd = of_systemd.collect_vec();
             let mut files = self.files.iter().chain(&of_systemd);
             let file = files.find(|file| file.has_word(spelling) && file.text.contains(value));
             let all = without_credentials(value);

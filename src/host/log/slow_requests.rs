@@ -24,7 +24,10 @@ pub(super) fn count_slow_request(parts: &mut Vec<SlowRequests>, entry: &Entry<'_
         return;
     }
     let Some(request) = parse(entry, at) else { return };
-    let last = parts.iter_mut().rfind(|part| part.has_range_of(&request));
+    // Small reads of the same range are no repeats of a large one.
+    let last = parts
+        .iter_mut()
+        .rfind(|part| part.has_range_of(&request) && part.is_large_read() == request.is_large_read());
     if let Some(part) = last.filter(|part| time_between(part.first_at, at) < PART_SPAN) {
         return part.add(&request);
     }

@@ -7,7 +7,7 @@ use itertools::Itertools;
 use super::procfs::number_after;
 use crate::host::files::read_text;
 use crate::model::Bytes;
-use crate::model::host::{Disk, HostValue};
+use crate::model::host::{DiskDevice, HostValue};
 use crate::os::files;
 
 pub(super) const CGROUP_ROOT: &str = "/sys/fs/cgroup";
@@ -58,7 +58,7 @@ pub(super) fn anonymous_memory(cgroups: &str, root: &Path) -> Option<Bytes> {
 /// Returns the bytes that a cgroup has read and written, on the one of `disks` where it has most.
 ///
 /// The result is `None` without the `io` controller of version 2. Version 1 counts no buffered write.
-pub(super) fn disk_bytes(cgroups: &str, root: &Path, disks: &[Disk]) -> Option<(u64, u64)> {
+pub(super) fn disk_bytes(cgroups: &str, root: &Path, disks: &[DiskDevice]) -> Option<(u64, u64)> {
     let text = files::read_to_string(root.join(group_path(cgroups, "")?).join("io.stat")).ok()?;
     let counters = disks.iter().map(|disk| {
         let line = text.lines().find(|line| line.split(' ').next() == Some(&disk.number));

@@ -6,14 +6,14 @@ use std::time::Duration;
 use itertools::Itertools;
 
 use crate::host::files::{HostFiles, entries, file_name, read_text};
-use crate::model::host::Disk;
+use crate::model::host::DiskDevice;
 
 /// The unit of the counters, whatever the size of the real sectors.
 const SECTOR: u64 = 512;
 
 /// Returns the whole disks that hold a partition, a logical volume or a RAID. Other programs share these.
 /// `number` is `MAJOR:MINOR`. The result is empty for a file system without a block device, such as ZFS.
-pub(super) fn disks_below(host: &HostFiles, number: &str) -> Vec<Disk> {
+pub(super) fn disks_below(host: &HostFiles, number: &str) -> Vec<DiskDevice> {
     let Ok(device) = directory(host, number).canonicalize() else { return Vec::new() };
     whole_disks(&device).into_iter().unique().collect()
 }
@@ -22,7 +22,7 @@ fn directory(host: &HostFiles, number: &str) -> PathBuf {
     host.path("/sys/dev/block").join(number)
 }
 
-fn whole_disks(device: &Path) -> Vec<Disk> {
+fn whole_disks(device: &Path) -> Vec<DiskDevice> {
     let is_partition = device.join("partition").exists();
     let device = if is_partition { device.parent().unwrap_or(device) } else { device };
     let below = entries(&device.join("slaves")).filter_map(|link| link.canonicalize().ok()).sorted();
@@ -30,7 +30,7 @@ fn whole_disks(device: &Path) -> Vec<Disk> {
     if !disks.is_empty() {
         return disks;
     }
-    vec![Disk {
+    vec![DiskDevice {
         name: file_name(device).as_ref().into(),
         number: read_text(device.join("dev")).trim().into(),
         is_rotational: read_text(device.join("queue/rotational")).trim() == "1",
@@ -48,7 +48,7 @@ pub(super) struct DiskCounters {
 }
 
 impl DiskCounters {
-    pub fn read(host: &HostFiles, disk: &Disk) -> Option<Self> {
+    pub fn read(host: &HostFiles, disk: &DiskDevice) -> Option<Self> {
         let text = read_text(directory(host, &disk.number).join("stat"));
         let fields: Vec<u64> = text.split_whitespace().map_while(|field| field.parse().ok()).collect();
         let &[_, _, read, _, writes, _, written, write_ms, _, busy_ms, ..] = &fields[..] else { return None };
@@ -73,7 +73,7 @@ impl DiskCounters {
 }
 
 /// Returns the counters of each disk, or `None` if one cannot be read.
-pub(super) fn read_counters(host: &HostFiles, disks: &[Disk]) -> Option<Vec<DiskCounters>> {
+pub(super) fn read_counters(host: &HostFiles, disks: &[DiskDevice]) -> Option<Vec<DiskCounters>> {
     disks.iter().map(|disk| DiskCounters::read(host, disk)).collect()
 }
 

@@ -21,7 +21,7 @@ use crate::host::settings::reader::parse_flags;
 use crate::host::settings::setup::EtcdSetup;
 use crate::model::host::settings::MemberSettings;
 use crate::model::host::{
-    CpuWait, DataDisk, Disk, FileUse, HostMemory, HostValue, MemberHost, StorageFlags, TIMED_OUT,
+    CpuWait, DataDisk, DiskDevice, FileUse, HostMemory, HostValue, MemberHost, StorageFlags, TIMED_OUT,
 };
 use crate::model::{Bytes, UntrustedText};
 use crate::os::mounts;
@@ -175,7 +175,7 @@ impl ValueReader {
     }
 
     /// The result is `%util` of iostat, for the busiest of the disks.
-    fn busy(&mut self, host: &HostFiles, disks: &[Disk]) -> HostValue<f64> {
+    fn busy(&mut self, host: &HostFiles, disks: &[DiskDevice]) -> HostValue<f64> {
         if self.disk_counters.as_ref().is_none_or(|(_, at)| at.elapsed() >= MIN_LOAD_INTERVAL) {
             let now = read_counters(host, disks).filter(|now| !now.is_empty()).ok_or(NO_DEVICE)?;
             if let Some((before, at)) = &self.disk_counters

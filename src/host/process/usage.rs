@@ -18,7 +18,7 @@ use super::disks::{DiskCounters, busiest, read_counters};
 use super::kernel_log::KernelLog;
 use crate::host::files::{HostFiles, read_text};
 use crate::model::Bytes;
-use crate::model::host::Disk;
+use crate::model::host::DiskDevice;
 use crate::model::host::usage::{
     BytesWritten, Consumer, ConsumerName, DiskRates, DiskTraffic, HostUsage, KernelMessage, Pressure,
 };
@@ -28,17 +28,16 @@ use crate::model::metrics::NOW;
 const MAX_DETAILS_AGE: Duration = Duration::from_secs(30);
 const MAX_KERNEL_MESSAGES: usize = 20;
 /// The starts of the names of programs that etcd or a control plane needs, or that only start other programs.
-const ESSENTIAL_PROGRAMS: [&str; 17] = [
+const ESSENTIAL_PROGRAMS: [&str; 16] = [
     "atd",
     "containerd",
     "crio",
     "cron",
     "dockerd",
-    "init",
+    "hyperkube",
     "k0s",
     "k3s",
-    "kube-",
-    "kubelet",
+    "kube",
     "microshift",
     "openshift-",
     "rke2",
@@ -71,7 +70,7 @@ struct GroupDetails {
 #[derive(Debug)]
 pub struct UsageReader {
     host: HostFiles,
-    disks: Vec<Disk>,
+    disks: Vec<DiskDevice>,
     processes: ProcessTable,
     details: HashMap<ProcessGroup, GroupDetails>,
     details_read_at: Duration,
@@ -100,7 +99,7 @@ impl UsageReader {
 
     /// `members` are the ids of the etcd processes, and `disks` hold their data.
     /// Without disks, as while etcd restarts, the previous ones stay.
-    pub fn read(&mut self, members: &[u32], disks: &[Disk]) -> HostUsage {
+    pub fn read(&mut self, members: &[u32], disks: &[DiskDevice]) -> HostUsage {
         if !disks.is_empty() && disks != self.disks {
             self.disks = disks.to_vec();
             self.group_bytes.clear();
@@ -366,7 +365,7 @@ fn is_essential(process: &ProcessSample, name: &ConsumerName) -> bool {
     let is_system_pod = matches!(name, ConsumerName::Pod(pod) if pod.raw().starts_with("kube-system/") || !pod.raw().contains('/'));
     is_system_pod
         || process.is_kernel
-        || process.name == "etcd"
+        || matches!(process.name.as_str(), "etcd" | "init")
         || ESSENTIAL_PROGRAMS.iter().any(|start| process.name.starts_with(start))
 }
 

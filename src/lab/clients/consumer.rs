@@ -16,14 +16,14 @@ const PREFIX: &str = "lab/";
 
 /// The client stops when this value is dropped.
 #[derive(Debug)]
-pub(crate) struct Consumer {
+pub(crate) struct WatchClient {
     /// While the client sleeps, it has no connection.
     pub(crate) awake: watch::Sender<bool>,
     pub(crate) view: watch::Receiver<WatcherView>,
     _task: JoinSet<()>,
 }
 
-impl Consumer {
+impl WatchClient {
     pub(crate) fn start(dialer: Dialer, endpoint: Endpoint) -> Self {
         let awake = watch::Sender::new(true);
         let sender = watch::Sender::new(WatcherView { next_revision: 1, paused: false, cancelled_at: None });

@@ -10,7 +10,7 @@ use super::network::LabNetwork;
 use crate::host::binaries::Binaries;
 use crate::host::child::KillOnDrop;
 use crate::lab::actions::{MemberSlot, SlotAssignment, UPGRADE_FROM, UPGRADE_TO};
-use crate::lab::clients::consumer::Consumer;
+use crate::lab::clients::consumer::WatchClient;
 use crate::lab::clients::load::Load;
 use crate::lab::clients::write_probe::WriteProbes;
 use crate::lab::diagrams::LabDiagrams;
@@ -26,7 +26,7 @@ const ETCD_QUOTA: Bytes = Bytes(2 << 30);
 pub struct LabController {
     // Dropped in this order: clients first, the members last.
     pub(in crate::lab) write_probes: Option<WriteProbes>,
-    pub(in crate::lab) consumer: Option<Consumer>,
+    pub(in crate::lab) consumer: Option<WatchClient>,
     pub(in crate::lab) diagrams: LabDiagrams,
     pub load: Load,
     pub(super) operators: BTreeMap<&'static str, Load>,
@@ -104,7 +104,7 @@ impl LabController {
             scenario.write_probes.then(|| WriteProbes::start(&dialer, names.zip(endpoints.clone())));
         let consumer = scenario.consumer.then(|| {
             let endpoint = cluster.members()[slots.index(MemberSlot::B)].client.clone();
-            Consumer::start(dialer.clone(), endpoint)
+            WatchClient::start(dialer.clone(), endpoint)
         });
         Ok(Self {
             write_probes,

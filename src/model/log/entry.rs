@@ -100,6 +100,8 @@ pub struct SlowRequests {
 impl SlowRequests {
     /// Older requests are not shown.
     pub const MAX_AGE: Duration = Duration::from_secs(300);
+    /// A response of this size makes a request slow by itself.
+    pub const LARGE: Bytes = Bytes(5 << 20);
     const MAX_CLIENTS: usize = 3;
 
     pub fn count(&self) -> u64 {
@@ -114,6 +116,10 @@ impl SlowRequests {
             (false, false) => format!("{} {}", self.kind, self.key),
             (false, true) => format!("{} {}*", self.kind, self.key),
         }
+    }
+
+    pub fn is_large_read(&self) -> bool {
+        self.kind.is_read() && self.largest_response > Some(Self::LARGE)
     }
 
     /// Returns whether the requests may still go on. A log is read every 30 s, and a rate covers 30 s more.

@@ -49,7 +49,7 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
     let mut listed_at = Instant::now();
     let format = output_format(settings);
     loop {
-        collector.follow_usage().await;
+        collector.follow_needed_usage().await;
         let view = Arc::clone(&collector.view);
         let time = view.at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
         if listed_at.elapsed() > SNAPSHOT_INTERVAL {

@@ -20,6 +20,7 @@ use crate::dashboard::ui::widgets::grid::{MEDIUM, beside, is_compact, spacing};
 use crate::diagnose::resources::severity_of;
 use crate::diagnose::signals::names;
 use crate::diagnose::{MemberKey, Unit};
+use crate::model::host::DataDisk;
 use crate::model::host::usage::{HostUsage, KernelMessage, Resource};
 use crate::model::units::{latency, percent, quantity};
 use crate::model::{Bytes, MemberView};
@@ -72,7 +73,7 @@ fn host_chart(state: &State, m: &MemberView, resource: Resource, columns: u16) -
             let busy = disk.and_then(|disk| disk.busy.ok()).map(|busy| format!("{} busy", percent(busy)));
             let time = usage.and_then(|usage| usage.disk?.write_time);
             let time = time.map(|time| format!("{} per write", latency(time)));
-            let name = format!("Disk {}", disk.map(|disk| disk.name()).unwrap_or_default());
+            let name = format!("Disk {}", disk.map(DataDisk::name).unwrap_or_default());
             (name.trim_end().into(), names::DISK_BUSY, Unit::Share, 1.0, [busy, time])
         }
         Resource::Cpu => {

@@ -5,8 +5,8 @@ use std::time::Duration;
 use itertools::Itertools;
 
 use super::start_advice::{
-    DIAGNOSE_AGAIN, ask_other_hosts, describe_denied_file, describe_unmounted_file, fit_to_host,
-    settings_in_error,
+    DIAGNOSE_AGAIN, ask_other_hosts, describe_denied_file, describe_setting_files, describe_unmounted_file,
+    fit_to_host, settings_in_error,
 };
 use crate::advice::causes::more_memory_advice;
 use crate::advice::installation::{Procedure, Repairs};
@@ -101,6 +101,11 @@ fn member_down(input: &Evidence<'_>, found: &mut FindingCollector) {
     if let Some(log) = &etcd.log {
         f.cause = cause.known.or(etcd.blocker.as_ref().map(|blocker| blocker.cause)).or(log.cause());
         f.settings.extend(log.exit_error.iter().flat_map(|error| settings_in_error(etcd, error)));
+        if f.settings.is_empty()
+            && matches!(f.cause, Some(Cause::InvalidSetting | Cause::UnknownFlag | Cause::MissingFile))
+        {
+            f.observations.extend(describe_setting_files(etcd));
+        }
         f.add_evidence(format!("log: {}", log.source));
         f.extend_evidence(log.exit_error.iter().map(|error| format!("last error: {}", error.quote)));
         f.extend_evidence(log.restarts.map(|count| format!("restarts: {count}")));

@@ -11,7 +11,7 @@ use crate::model::host::WAL_SEGMENT;
 use crate::model::host::local_etcd::{DeniedFile, LocalEtcd};
 use crate::model::log::{Cause, LogError};
 use crate::model::text::quoted_path;
-use crate::model::{ClusterView, Endpoint, UntrustedText};
+use crate::model::{ClusterView, Endpoint, Sentence, UntrustedText, sentence};
 
 const FREE_INODES: &str =
     "delete small files on that disk, but none in the data directory: it has no free inode";
@@ -87,6 +87,12 @@ pub fn fit_to_host(advice: NextStep, etcd: &LocalEtcd, cause: Cause) -> NextStep
             .after("a new etcd is starting: run diagnose again in 10 s");
     }
     advice
+}
+
+/// Returns the files with the flags, for an error that names no flag.
+pub fn describe_setting_files(etcd: &LocalEtcd) -> Option<Sentence> {
+    let files = etcd.settings.files.places.iter().filter_map(|place| place.file.as_ref()).unique().join(", ");
+    (!files.is_empty()).then(|| sentence!("its settings are in {files}"))
 }
 
 /// Returns the settings whose name, path or address is in an error.

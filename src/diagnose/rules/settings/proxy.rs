@@ -9,6 +9,7 @@ use crate::diagnose::finding::MemberKey;
 use crate::diagnose::rules::rule::{FindingCollector, local_member};
 use crate::model::endpoint::{Transport, parse_urls};
 use crate::model::host::local_etcd::LocalEtcd;
+use crate::model::host::peer_probe::PortState;
 use crate::model::log::Cause;
 use crate::model::text::printable;
 use crate::model::{ClusterEvidence, ClusterView, Endpoint, Severity, UntrustedText, sentence};
@@ -16,13 +17,16 @@ use crate::model::{ClusterEvidence, ClusterView, Endpoint, Severity, UntrustedTe
 pub fn check_proxy(view: &ClusterEvidence, found: &mut FindingCollector) {
     let Some((etcd, row)) = view.local_row() else { return };
     let Some((text, next)) = describe_proxy(view, etcd) else { return };
-    // A proxy can also let the requests pass.
-    let severity = if row.may_wait_for_peers() { Severity::Warning } else { Severity::Note };
+    // A proxy can also let the requests pass. The member then waits only if its peers are down.
+    let has_running_peer = view.responding().any(|m| m != row)
+        || view.peer_probes.iter().any(|probe| !probe.is_own && probe.state == PortState::Open);
+    let severity =
+        if row.may_wait_for_peers() && has_running_peer { Severity::Warning } else { Severity::Note };
     let f = found.add(severity, row.id, sentence!("{} {text}", local_member(view, etcd)), next);
     f.members = vec![MemberKey::of(row)];
     f.key.subject = Some("proxy".into());
     f.cause = Some(Cause::PeerProxy);
-    f.can_wait = row.state.is_healthy();
+    f.can_wait = severity == Severity::Note;
 }
 
 /// Returns the words after the name of the member, and the next step, if a proxy applies to a peer.

@@ -19,7 +19,7 @@ fn read_twice(scene: &str) -> HostUsage {
     let archive = include_bytes!("../../../../tests/data/cgroup-v2.tar.gz");
     tar::Archive::new(flate2::read::GzDecoder::new(&archive[..])).unpack(root.path()).unwrap();
     let now = root.path().join("now");
-    let disks = [Disk { name: "vda".into(), number: "254:0".into(), is_rotational: true }];
+    let disks = [DiskDevice { name: "vda".into(), number: "254:0".into(), is_rotational: true }];
     symlink(Path::new(scene).join("before"), &now).unwrap();
     let mut reader = UsageReader::new(HostFiles::tree(&now, "m1"));
     let first = reader.read(&[ETCD_PID], &disks);

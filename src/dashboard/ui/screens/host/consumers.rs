@@ -13,6 +13,7 @@ use crate::dashboard::ui::text::names::{member_style, name};
 use crate::dashboard::ui::widgets::bar::two_part_bar;
 use crate::dashboard::ui::widgets::table::{Column, TablePane};
 use crate::diagnose::resources::problems_of;
+use crate::model::host::DataDisk;
 use crate::model::host::usage::{Consumer, ConsumerName, HostUsage, Resource};
 use crate::model::units::percent;
 use crate::model::{Bytes, MemberView};
@@ -31,7 +32,7 @@ struct ConsumerRow<'a> {
 pub(super) fn draw(state: &State, area: Rect, surface: &mut Surface, m: &MemberView, resource: Resource) {
     let view = &state.shown.view;
     let usage = view.usage_beside(m);
-    let blind_spot = usage.and_then(|usage| usage.blind_spot).filter(|_| resource == Resource::Disk);
+    let blind_spot = if resource == Resource::Disk { usage.and_then(|usage| usage.blind_spot) } else { None };
     // A small pane needs its rows for the consumers.
     let footnotes = if area.height > 6 { wrap(muted(blind_spot), text_columns(area)) } else { Vec::new() };
     let room = usize::from(area.height.saturating_sub(3)).saturating_sub(footnotes.len());
@@ -39,7 +40,7 @@ pub(super) fn draw(state: &State, area: Rect, surface: &mut Surface, m: &MemberV
     let place = match resource {
         _ if footnotes.is_empty() && blind_spot.is_some() => spans!["incomplete"],
         Resource::Disk if rows.iter().any(|row| !row.consumer.is_per_disk) => spans!["all disks"],
-        Resource::Disk => spans![view.data_disk(m).map(|disk| disk.name())],
+        Resource::Disk => spans![view.data_disk(m).map(DataDisk::name)],
         _ => spans!["on ", name(state, m, 30)],
     };
     let (heading, pressure) = match (resource, usage.map(|usage| usage.pressure).unwrap_or_default()) {
