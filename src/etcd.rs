@@ -21,6 +21,7 @@ mod stream;
 mod tls;
 
 pub use connection::Connection;
+pub(crate) use connection::own_reads;
 pub use connection_options::{ConnectionOptions, Credentials, TlsFiles};
 pub use error::EtcdError;
 pub use lease::{LeaseId, LockResult};

@@ -13,6 +13,7 @@ use tonic::transport::Endpoint as TonicEndpoint;
 
 use self::channel::StreamChannel;
 use self::client::ReadOnly;
+pub(crate) use self::client::own_reads;
 use self::token::TokenRenewal;
 use super::connection_options::MIN_KEEPALIVE;
 use super::error::EtcdError;

@@ -76,6 +76,9 @@ pub struct MetricsSample {
     pub client_sent: Option<u64>,
     /// Calls of clients by method. Methods without a call are missing.
     pub methods: Vec<(GrpcMethod, MethodStats)>,
+    /// The calls of `KV/Range` that this etcdtop has made since its own start. The poller adds them.
+    #[serde(skip)]
+    pub own_reads: u64,
     pub resident_memory: Option<Bytes>,
     /// `process_cpu_seconds_total`, in milliseconds.
     pub cpu_millis: Option<u64>,

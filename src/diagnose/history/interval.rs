@@ -69,7 +69,9 @@ impl<'a> ScrapeInterval<'a> {
                 let seconds = time_between(self.from, self.to).as_secs_f64();
                 // The start of a process is known only to the second.
                 let seconds = if self.is_from_start() { seconds.max(1.0) } else { seconds };
-                self.quotient(self.increase(counter, subject)?, seconds / factor(self.after)?)
+                let own = self.own_calls(signal, subject).unwrap_or(0.0);
+                let count = (self.increase(counter, subject)? - own).max(0.0);
+                self.quotient(count, seconds / factor(self.after)?)
             }
             Measure::Ratio(part, whole) => {
                 let part = self.increase(part, subject)?;
@@ -104,6 +106,12 @@ impl<'a> ScrapeInterval<'a> {
     fn quotient(&self, sum: f64, weight: f64) -> Period {
         let value = if weight > 0.0 { sum / weight } else { 0.0 };
         Period { sum, weight, is_dated: self.is_dated, ..Period::new(self.from, self.to, value) }
+    }
+
+    /// Their counter starts with etcdtop, so it says nothing about the time since the start of etcd.
+    fn own_calls(&self, signal: &Signal, subject: &Subject) -> Option<f64> {
+        let before = (signal.own_calls)(self.before?, subject)?;
+        Some(float((signal.own_calls)(self.after, subject)?.saturating_sub(before)))
     }
 
     fn increase(&self, counter: Counter, subject: &Subject) -> Option<f64> {

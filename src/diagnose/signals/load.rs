@@ -133,7 +133,9 @@ pub(super) static SIGNALS: &[Signal] = &[
         unit: Unit::PerSecond,
         source: "grpc_server_handled_total",
         measure: Rate(client_calls, ONE),
-        meaning: "The calls that its clients have finished, without Status, MemberList and Alarm.",
+        own_calls: |s, _| Some(s.own_reads),
+        meaning: "The calls that its clients have finished, without Status, MemberList, Alarm and the \
+            reads of this etcdtop.",
         ..ROW
     },
     Signal {
@@ -142,6 +144,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         unit: Unit::PerSecond,
         source: "grpc_server_handled_total",
         measure: Rate(calls, ONE),
+        own_calls: |s, method| (*method == range_method()).then_some(s.own_reads),
         scope: Scope::Method,
         text: "{subject} {}",
         meaning: "The finished calls of one method. The Members screen shows the busiest method.",
@@ -496,8 +499,12 @@ fn largest_repeated_read(evidence: &ClusterEvidence, m: &MemberView) -> Option<f
 
 /// etcd times each entry that it applies, and each `Range`, but no `RangeStream`.
 fn applied_requests(sample: &MetricsSample, _: &Subject) -> Option<u64> {
-    let reads = calls(sample, &Subject::Method(GrpcMethod("KV/Range".into())))?;
+    let reads = calls(sample, &range_method())?;
     Some(sample.proposals_applied?.saturating_add(reads))
+}
+
+fn range_method() -> Subject {
+    Subject::Method(GrpcMethod("KV/Range".into()))
 }
 
 fn slow_calls(sample: &MetricsSample, method: &Subject) -> Option<u64> {

@@ -28,6 +28,8 @@ pub struct Signal {
     pub(crate) scope: Scope,
     pub(crate) measure: Measure,
     pub(crate) counter_start: CounterStart,
+    /// The calls of this etcdtop, which a rate leaves out.
+    pub(crate) own_calls: Counter,
     /// Whether each event is a problem of its own, as an election is. Other events come in bursts.
     pub(crate) has_separate_events: bool,
     /// Whether the history keeps short periods, for the main charts.
@@ -72,6 +74,7 @@ pub(crate) const ROW: Signal = Signal {
     scope: Scope::Member,
     measure: Measure::Level(|_, _| None),
     counter_start: CounterStart::Zero,
+    own_calls: |_, _| None,
     has_separate_events: false,
     is_detailed: false,
     direction: Direction::HigherIsWorse,

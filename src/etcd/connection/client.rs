@@ -1,16 +1,35 @@
 //! The clients of etcd-client, with only the calls that change nothing.
 //! Every other call needs [`ReadOnly::unlock`], and so a [`Permit`]. Add a call here only if it reads.
 
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
 use etcd_client::{
     AuthClient, Channel, Client, ClusterClient, ConnectOptions, Error, GetOptions, GetResponse,
     HashKvResponse, KvClient, LeaseClient, LeaseLeasesResponse, LeaseTimeToLiveOptions,
     LeaseTimeToLiveResponse, MaintenanceClient, MemberListResponse, RoleGetResponse, SnapshotStreaming,
     StatusResponse, UserGetResponse, UserListResponse, WatchClient,
 };
+use futures_util::TryFutureExt;
 
 use crate::etcd::error::EtcdError;
 use crate::etcd::permit::Permit;
-use crate::model::ClusterId;
+use crate::model::{ClusterId, MemberId};
+
+/// Keys are read on many connections, and all of them belong to this process.
+static OWN_READS: Mutex<BTreeMap<MemberId, u64>> = Mutex::new(BTreeMap::new());
+
+/// Returns the number of `Range` calls of this process that the member has answered.
+pub(crate) fn own_reads(member: MemberId) -> u64 {
+    OWN_READS.lock().unwrap_or_else(PoisonError::into_inner).get(&member).copied().unwrap_or(0)
+}
+
+fn count_own_read(response: &GetResponse) {
+    if let Some(header) = response.header() {
+        let mut reads = OWN_READS.lock().unwrap_or_else(PoisonError::into_inner);
+        *reads.entry(MemberId(header.member_id())).or_default() += 1;
+    }
+}
 
 #[derive(Clone)]
 pub(in crate::etcd) struct ReadOnly<C>(C);
@@ -70,7 +89,7 @@ impl ReadOnly<KvClient> {
         key: impl Into<Vec<u8>>,
         options: Option<GetOptions>,
     ) -> impl Future<Output = Result<GetResponse, Error>> {
-        self.0.get(key, options)
+        self.0.get(key, options).inspect_ok(count_own_read)
     }
 }
 

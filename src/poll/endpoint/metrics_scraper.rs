@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::report::{EndpointReport, PollMode, Reachability, ReportBody, ReportSender, ScrapeError};
 use crate::etcd::http::HttpConnection;
-use crate::etcd::{Dialer, EtcdError, metrics};
+use crate::etcd::{Dialer, EtcdError, metrics, own_reads};
 use crate::model::{Endpoint, MetricsSample};
 
 /// A member that does not answer `Status` is scraped at this interval.
@@ -97,6 +97,9 @@ impl MetricsScraper {
             let may_be_grpc = self.dialer.options().metrics_url.is_none() && !http.has_ever_responded();
             if may_be_grpc && matches!(result, Err(ScrapeError::ConnectionLost { .. })) {
                 result = Err(ScrapeError::OnlyGrpc);
+            }
+            if let Ok(sample) = &mut result {
+                sample.own_reads = sample.server_id.map_or(0, own_reads);
             }
             if let Some(date) = date {
                 self.reports.send_report(self.reports.report(requested_at, ReportBody::Date(date))).await;

@@ -103,7 +103,9 @@ async fn repeated_list_is_named_with_its_prefix_size_and_client() {
 
     let finding = wait_for_finding(&cluster, "slow read of 19 MiB").to_string();
     assert!(finding.contains(&format!("list {PREFIX}")), "{finding}");
-    wait_for_finding(&cluster, SCRIPT);
+    let finding = wait_for_finding(&cluster, SCRIPT).to_string();
+    // The script makes less than one call in a second. The other reads are those of etcdtop.
+    assert!(!finding.contains("busiest calls"), "{finding}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -77,7 +77,9 @@ fn own_polls_are_no_calls_but_a_client_in_a_loop_is() {
     for (rate, expected) in [(2, &["Put"][..]), (300, &["MemberList", "Status", "Put"])] {
         let cluster = observed(DAY, 10, |s, view| {
             let own = ["Cluster/MemberList", "Maintenance/Status"].map(|name| method(name, s * rate, 0));
-            m2(view).methods = own.into_iter().chain([method("KV/Put", s, 0)]).collect();
+            let others = [method("KV/Put", s, 0), method("KV/Range", s * 3, 0)];
+            m2(view).methods = own.into_iter().chain(others).collect();
+            m2(view).own_reads = s * 3;
         });
         let (view, history) = &cluster;
         let readings = read_signals(view, history);
