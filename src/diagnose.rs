@@ -13,7 +13,6 @@ mod log;
 pub mod readings;
 mod recent;
 pub(crate) mod repair;
-pub mod resources;
 mod rules;
 pub mod signals;
 mod tracker;

@@ -11,6 +11,7 @@ mod judge;
 mod measure;
 mod meter;
 mod reading;
+pub mod resources;
 
 pub(super) use cache::ReadingCache;
 pub use calls::{MethodCalls, StreamedReads, calls_by_method};

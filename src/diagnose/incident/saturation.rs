@@ -1,8 +1,8 @@
 //! A saturated resource of a host is a note while it harms no client, and a warning while requests are slow.
 
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::measurement::Unit;
 use crate::diagnose::finding::{Finding, Layer, MemberKey};
-use crate::diagnose::signals::Signal;
 use crate::model::log::entry::SlowRequests;
 use crate::model::{MemberView, Severity};
 
@@ -29,9 +29,7 @@ fn is_harmful(input: &Evidence<'_>, note: &Finding, all: &[Finding]) -> bool {
     if note.is_problem() || !note.life.is_lasting() {
         return false;
     }
-    if !input.signal_of(note).is_some_and(Signal::is_saturation) {
-        return false;
-    }
+    let Some(signal) = input.signal_of(note).filter(|signal| signal.is_saturation()) else { return false };
     let has_symptom = all.iter().any(|f| {
         f.is_problem()
             && f.life.is_lasting()
@@ -39,9 +37,11 @@ fn is_harmful(input: &Evidence<'_>, note: &Finding, all: &[Finding]) -> bool {
             && (f.rule().is_symptom)(f, input)
             && f.is_about_any(&note.members)
     });
-    is_stall(input, note)
-        || has_symptom
-        || note.rows(input.view).into_iter().any(|m| has_slow_requests(input, m))
+    if has_symptom || is_stall(input, note) {
+        return true;
+    }
+    // An amount, such as unused pages in swap, does not show that etcd waits now.
+    signal.unit == Unit::Share && note.rows(input.view).into_iter().any(|m| has_slow_requests(input, m))
 }
 
 /// Returns whether the value is so high that each request waits.

@@ -213,9 +213,8 @@ impl Limits {
 
 impl Signal {
     /// Returns whether a high value means that etcd waits for a resource of its host.
-    /// An amount, such as unused pages in swap, does not show that.
     pub(crate) fn is_saturation(&self) -> bool {
-        self.needs_host && self.can_delay && self.unit == Unit::Share && self.layer <= Layer::Memory
+        self.needs_host && self.can_delay && self.layer <= Layer::Memory
     }
 
     /// Returns whether both ends of a link count the same events.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::log::{group, log};
 use crate::advice::next_step::{Action, Means};
-use crate::diagnose::resources::MemberResources;
+use crate::diagnose::readings::resources::MemberResources;
 use crate::diagnose::{Diagnoser, Finding, FindingChange, Pane, Sources};
 use crate::model::host::usage::{BytesWritten, HostUsage, Resource};
 use crate::model::log::Cause;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use etcd_client::{Txn, TxnOp};
 use etcdtop::diagnose::readings::read_signals;
-use etcdtop::diagnose::resources::{MemberLoad, member_load};
+use etcdtop::diagnose::readings::resources::{MemberLoad, member_load};
 use etcdtop::poll::HostDemand;
 use etcdtop::sandbox::SandboxOptions;
 use itertools::Itertools;
@@ -14,7 +14,7 @@ use tokio::process::{Child, Command};
 
 use crate::common::diagnosis_watch::{DiagnosisWatch, diagnosis_watch};
 use crate::common::pty::Pty;
-use crate::common::run::{json, run};
+use crate::common::run::{json, run_with};
 use crate::common::screen::pane;
 use crate::common::wait_for;
 use crate::support::cluster::{NEWEST, TestCluster, binaries};
@@ -85,7 +85,10 @@ fn is_script_on_top(load: &MemberLoad) -> bool {
 
 fn wait_for_finding(cluster: &TestCluster, text: &str) -> Value {
     wait_for(text, || {
-        let report = json(&run(&["diagnose", "--endpoints", &cluster.endpoints_text(), "-o", "json"]));
+        // With the totals of the last run, the rates would cover the reads of that other process.
+        let state = tempfile::tempdir().unwrap();
+        let args = ["diagnose", "--endpoints", &cluster.endpoints_text(), "-o", "json"];
+        let report = json(&run_with(&args, &[("XDG_STATE_HOME", state.path().to_str().unwrap())]));
         eprintln!("{}", report["findings"]);
         report["findings"].as_array().unwrap().iter().find(|f| f.to_string().contains(text)).cloned()
     })

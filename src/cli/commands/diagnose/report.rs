@@ -21,7 +21,7 @@ use crate::config::Settings;
 use crate::dashboard::state::Keymap;
 use crate::diagnose::host_sections::HostRow;
 use crate::diagnose::readings::Reading;
-use crate::diagnose::resources::MemberResources;
+use crate::diagnose::readings::resources::MemberResources;
 use crate::diagnose::{Diagnosis, Finding, FindingKind, NotRead, RecentEvent, Sources, list_recent_events};
 use crate::model::cluster::hashes::HashCheck;
 use crate::model::host::usage::KernelMessage;

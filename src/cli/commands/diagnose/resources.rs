@@ -5,7 +5,7 @@ use unicode_width::UnicodeWidthStr;
 
 use super::layout::{paragraph, row};
 use crate::diagnose::Finding;
-use crate::diagnose::resources::MemberResources;
+use crate::diagnose::readings::resources::MemberResources;
 use crate::model::host::usage::KernelMessage;
 use crate::model::metrics::RECENT;
 use crate::model::units::time_between;

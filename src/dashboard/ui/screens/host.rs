@@ -17,7 +17,7 @@ use crate::dashboard::ui::text::lines::{StyledLine, bold, join_fitting, muted, s
 use crate::dashboard::ui::text::values::value;
 use crate::dashboard::ui::widgets::bar::gauge;
 use crate::dashboard::ui::widgets::grid::{MEDIUM, beside, is_compact, spacing};
-use crate::diagnose::resources::severity_of;
+use crate::diagnose::readings::resources::severity_of;
 use crate::diagnose::signals::names;
 use crate::diagnose::{MemberKey, Unit};
 use crate::model::host::DataDisk;

@@ -6,8 +6,8 @@ use itertools::Itertools;
 
 use super::{Cluster, DAY, m2, method, observed, problems, reading, values};
 use crate::diagnose::history::ClusterHistory;
+use crate::diagnose::readings::resources::{MemberLoad, member_load};
 use crate::diagnose::readings::{calls_by_method, read_signals};
-use crate::diagnose::resources::{MemberLoad, member_load};
 use crate::diagnose::tests::history::{always, at, extend_history, found, ms};
 use crate::model::log::entry::{RequestKind, SlowRequests};
 use crate::model::{Bytes, ClusterEvidence, Severity};

@@ -12,7 +12,7 @@ use crate::dashboard::ui::text::lines::{StyledLine, marked, muted, spans, styled
 use crate::dashboard::ui::text::names::{member_style, name};
 use crate::dashboard::ui::widgets::bar::two_part_bar;
 use crate::dashboard::ui::widgets::table::{Column, TablePane};
-use crate::diagnose::resources::problems_of;
+use crate::diagnose::readings::resources::problems_of;
 use crate::model::host::DataDisk;
 use crate::model::host::usage::{Consumer, ConsumerName, HostUsage, Resource};
 use crate::model::units::percent;

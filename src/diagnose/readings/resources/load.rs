@@ -5,7 +5,8 @@ use serde::Serialize;
 
 use crate::diagnose::finding::MemberKey;
 use crate::diagnose::finding::measurement::Unit;
-use crate::diagnose::readings::{Reading, StreamedReads};
+use crate::diagnose::readings::calls::StreamedReads;
+use crate::diagnose::readings::reading::Reading;
 use crate::diagnose::signals::names;
 use crate::model::host::clients::ClientOrder;
 use crate::model::log::entry::SlowRequests;

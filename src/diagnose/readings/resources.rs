@@ -6,9 +6,9 @@ use itertools::Itertools;
 use serde::Serialize;
 
 pub use self::load::{MemberLoad, member_load};
-use super::finding::{Finding, Layer, MemberKey};
-use super::readings::{Aggregate, Reading};
-use super::signals::names;
+use super::reading::{Aggregate, Reading};
+use crate::diagnose::finding::{Finding, Layer, MemberKey};
+use crate::diagnose::signals::names;
 use crate::model::host::usage::{Consumer, HostUsage, Resource};
 use crate::model::host::{MemberHost, cores};
 use crate::model::units::{percent, quantity};
