@@ -162,12 +162,8 @@ fn describe_absence(
         return Vec::new();
     }
     let time = age(usage.span);
-    let mut lines = vec![match usage.blind_spot {
-        Some(reason) => {
-            sentence!("no other consumer of the {resource} stood out in the last {time} ({reason})")
-        }
-        None => sentence!("no other consumer of the {resource} stood out in the last {time}"),
-    }];
+    let gap = usage.blind_spot.map(|reason| format!(" ({reason})")).unwrap_or_default();
+    let mut lines = vec![sentence!("no other consumer of the {resource} stood out in the last {time}{gap}")];
     if resource == Resource::Disk
         && let Some(pid) = view.known_host(m).map(|host| host.pid)
         && let Some((writer, written)) = usage.heavy_earlier_writer(pid)
