@@ -4,6 +4,7 @@ mod cgroup;
 pub(super) mod clients;
 pub(super) mod container_engine;
 mod cpu;
+mod data_disk;
 mod disks;
 pub(super) mod kernel_log;
 pub(super) mod peers;

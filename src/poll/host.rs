@@ -12,7 +12,9 @@ use itertools::Itertools;
 use jiff::Timestamp;
 use tokio::sync::watch;
 
-use crate::host::{ConnectionReader, HostProcess, SoughtMember, UsageReader, ValueReader, find_processes};
+use crate::host::{
+    ConnectionReader, HostProcess, MemberProcess, SoughtMember, UsageReader, ValueReader, find_processes,
+};
 use crate::model::host::clients::ClientLoad;
 use crate::model::host::usage::HostUsage;
 use crate::model::host::{HostValue, MemberHost, TIMED_OUT};
@@ -95,10 +97,15 @@ impl HostPoller {
         let hosts = self.readings().values().filter_map(|host| host.as_ref().clone().ok()).collect_vec();
         let inspected = evidence.local_etcd.as_ref().and_then(|etcd| etcd.pid);
         let members = hosts.iter().map(|host| host.pid).chain(inspected).collect_vec();
+        let data_dir = evidence.local_etcd.as_ref().and_then(|etcd| etcd.data_dir.clone());
+        let stopped_dir = if hosts.is_empty() { data_dir } else { None };
         let disks = hosts.into_iter().flat_map(|host| host.disk).flat_map(|disk| disk.disks);
         let disks = disks.sorted_by(|a, b| a.number.cmp(&b.number)).dedup().collect_vec();
-        let usage = reader.run(READ_TIMEOUT, move |reader| reader.read(&members, &disks)).await;
-        let usage = Arc::new(usage.ok_or(TIMED_OUT));
+        let usage = reader.run(READ_TIMEOUT, move |reader| match stopped_dir {
+            Some(data_dir) => reader.read_with_directory(&members, &data_dir),
+            None => reader.read(&members, &disks),
+        });
+        let usage = Arc::new(usage.await.ok_or(TIMED_OUT));
         self.usage.send_replace(Arc::downgrade(&usage));
         usage
     }
@@ -140,8 +147,10 @@ impl LocalMembers {
     /// ended.
     fn find(&mut self, sought: Vec<SoughtMember>) -> Vec<(RowKey, HostProcess)> {
         if sought != self.sought || !self.processes().all(HostProcess::is_running) {
-            self.found =
-                find_processes(&sought).into_iter().map(|p| Some(p?.map(ValueReader::new))).collect();
+            let mut readers = self.found.drain(..).flatten().flatten().collect_vec();
+            for found in find_processes(&sought) {
+                self.found.push(found.map(|found| Ok(reader_of(found?, &mut readers))));
+            }
             self.sought = sought;
         }
         let processes = self.sought.iter().zip(&self.found).filter_map(|(member, found)| {
@@ -160,5 +169,13 @@ impl LocalMembers {
 
     fn processes(&self) -> impl Iterator<Item = &HostProcess> {
         self.found.iter().flatten().flatten().map(|reader| &reader.process)
+    }
+}
+
+/// A process keeps its reader when the state of its member changes, so that its rates have no gap.
+fn reader_of(found: MemberProcess, readers: &mut Vec<ValueReader>) -> ValueReader {
+    match readers.iter().position(|reader| reader.process == found.process) {
+        Some(index) => readers.swap_remove(index),
+        None => ValueReader::new(found),
     }
 }

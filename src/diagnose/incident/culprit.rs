@@ -8,10 +8,12 @@ use crate::model::host::cores;
 use crate::model::host::usage::{Consumer, HostUsage, Resource};
 use crate::model::log::Cause;
 use crate::model::units::age;
-use crate::model::{ClusterEvidence, MemberView, Sentence, sentence};
+use crate::model::{ClusterEvidence, MemberState, MemberView, Sentence, sentence};
 
 /// From this share of throttled periods on, etcd waits for its own limit, and not for other programs.
 const MIN_THROTTLED: f64 = 0.25;
+/// From this share of time in the run queue on, the lack of a CPU can explain why a member is hung.
+const STARVED: f64 = 0.9;
 /// etcd's default heartbeat interval, in seconds. A longer fsync makes a heartbeat late.
 const HEARTBEAT: f64 = 0.1;
 
@@ -73,8 +75,12 @@ fn resource_of(input: &Evidence<'_>, finding: &Finding) -> Option<Resource> {
     }
 }
 
-/// A member handles Raft messages late if it waits for its disk or for a CPU.
+/// A member responds late if it waits for its disk or for a CPU.
 fn suspect_of_delays(input: &Evidence<'_>, finding: &Finding, m: &MemberView) -> Option<Resource> {
+    let waiting = input.view.known_host(m).and_then(|host| host.cpu_wait.ok()?.waiting);
+    if finding.is_unavailability() && m.state == MemberState::Hung && waiting >= Some(STARVED) {
+        return Some(Resource::Cpu);
+    }
     if !matches!(finding.cause, Some(Cause::LateHeartbeats | Cause::Stalled)) {
         return None;
     }
@@ -108,7 +114,7 @@ fn advise_on_other_host(
 
 /// The kernel does not say to which file system of a disk a program writes, so no writer is blamed.
 fn add_space(view: &ClusterEvidence, finding: &mut Finding, m: &MemberView) {
-    if let Some(disk) = view.data_disk(m)
+    if let Some(disk) = view.shown_disk(m)
         && let Some(contents) = disk.describe_contents()
     {
         finding.observations.push(format!("on the file system of {}: {contents}", disk.directory).into());

@@ -1,7 +1,6 @@
 //! A saturated resource of a host is a note while it harms no client, and a warning while requests are slow.
 
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::measurement::Unit;
 use crate::diagnose::finding::{Finding, Layer, MemberKey};
 use crate::model::log::entry::SlowRequests;
 use crate::model::{MemberView, Severity};
@@ -40,8 +39,10 @@ fn is_harmful(input: &Evidence<'_>, note: &Finding, all: &[Finding]) -> bool {
     if has_symptom || is_stall(input, note) {
         return true;
     }
-    // An amount, such as unused pages in swap, does not show that etcd waits now.
-    signal.unit == Unit::Share && note.rows(input.view).into_iter().any(|m| has_slow_requests(input, m))
+    // A busy host logs a few slow requests all day. Only the limit of etcd itself is a sure cause of those.
+    let is_own_limit = signal.layer == Layer::Process;
+    let mut members = note.rows(input.view).into_iter();
+    members.any(|m| has_measured_delays(input, m) || is_own_limit && has_logged_delays(input, m))
 }
 
 /// Returns whether the value is so high that each request waits.
@@ -50,14 +51,17 @@ fn is_stall(input: &Evidence<'_>, finding: &Finding) -> bool {
     finding.measurement.zip(level).is_some_and(|(now, level)| now.value >= level)
 }
 
-fn has_slow_requests(input: &Evidence<'_>, m: &MemberView) -> bool {
-    let is_measured = input.signals.iter().any(|reading| {
+fn has_measured_delays(input: &Evidence<'_>, m: &MemberView) -> bool {
+    input.signals.iter().any(|reading| {
         // All requests wait for the leader.
         let is_near = reading.member == MemberKey::of(m) || m.id == input.view.leader;
         let is_delay = reading.signal.layer == Layer::Requests && reading.signal.can_delay;
         is_near && is_delay && reading.problem.as_ref().is_some_and(|problem| problem.life.is_lasting())
-    });
+    })
+}
+
+fn has_logged_delays(input: &Evidence<'_>, m: &MemberView) -> bool {
     let logged = input.view.log_of(m).into_iter().flat_map(|log| &log.slow_requests);
     let recent = logged.filter(|part| part.is_current(input.view.at));
-    is_measured || recent.map(SlowRequests::count).sum::<u64>() >= MIN_SLOW_REQUESTS
+    recent.map(SlowRequests::count).sum::<u64>() >= MIN_SLOW_REQUESTS
 }

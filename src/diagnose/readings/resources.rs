@@ -10,7 +10,7 @@ use super::reading::{Aggregate, Reading};
 use crate::diagnose::finding::{Finding, Layer, MemberKey};
 use crate::diagnose::signals::names;
 use crate::model::host::usage::{Consumer, HostUsage, Resource};
-use crate::model::host::{MemberHost, cores};
+use crate::model::host::{DataDisk, MemberHost, cores};
 use crate::model::units::{percent, quantity};
 use crate::model::{ClusterEvidence, MemberView, Severity};
 
@@ -77,6 +77,7 @@ impl MemberResources {
         let sources = MemberSources {
             signals: signals.iter().filter(|r| r.member == key && !r.is_since_start).collect(),
             host: evidence.known_host(m),
+            disk: evidence.shown_disk(m),
             usage: evidence.usage_beside(m),
         };
         let severity = |resource| severity_of(findings, m, resource);
@@ -121,6 +122,7 @@ fn blind_spot(evidence: &ClusterEvidence, m: &MemberView) -> Option<String> {
 struct MemberSources<'a> {
     signals: Vec<&'a Reading>,
     host: Option<&'a MemberHost>,
+    disk: Option<&'a DataDisk>,
     usage: Option<&'a HostUsage>,
 }
 
@@ -147,7 +149,7 @@ impl MemberSources<'_> {
     }
 
     fn disk(&self) -> Vec<Option<String>> {
-        match self.host.and_then(|host| host.disk.as_ref().ok()) {
+        match self.disk {
             Some(disk) => vec![
                 disk.busy.ok().map(|busy| format!("{} {} busy", disk.name(), percent(busy))),
                 Some(format!("{} free", disk.free)),
@@ -160,13 +162,15 @@ impl MemberSources<'_> {
     }
 
     fn cpu(&self, m: &MemberView) -> Vec<Option<String>> {
-        let used = self.signals.iter().find(|r| r.signal.name == names::CPU).and_then(|r| r.now);
+        let of_host = self.host.zip(self.usage).and_then(|(host, usage)| usage.of_etcd(host.pid)?.cores);
+        let of_metrics = self.signals.iter().find(|r| r.signal.name == names::CPU).and_then(|r| r.now);
+        let used = of_host.or(of_metrics.map(|used| used.number));
         // GOMAXPROCS is the number of cores that etcd can use.
         let count =
             self.usage.map(|usage| usage.core_count.into()).or(m.metrics.as_ref().and_then(|s| s.max_cores));
         let own = used.map(|used| match count {
-            Some(count) => format!("etcd {:.2} of {}", used.number, quantity(count, "core")),
-            None => format!("etcd {}", cores(used.number)),
+            Some(count) => format!("etcd {used:.2} of {}", quantity(count, "core")),
+            None => format!("etcd {}", cores(used)),
         });
         let limit = self.host.and_then(|host| host.cpu_limit.ok()?).map(|limit| format!("limit {limit:.2}"));
         let busy =

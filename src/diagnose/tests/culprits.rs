@@ -9,8 +9,8 @@ use crate::diagnose::readings::resources::MemberResources;
 use crate::diagnose::{Diagnoser, Finding, FindingChange, Pane, Sources};
 use crate::model::host::usage::{BytesWritten, HostUsage, Resource};
 use crate::model::log::Cause;
-use crate::model::{Bytes, ClusterEvidence};
-use crate::testing::{cluster_without_findings, host_usage, with_host};
+use crate::model::{Bytes, ClusterEvidence, MemberState};
+use crate::testing::{cluster_without_findings, host_usage, with_host, with_state};
 
 const POD: &str = "pod logging/loki-0";
 
@@ -100,6 +100,18 @@ fn job_that_pauses_during_a_command_is_named_by_its_total() {
         let finding = worst(&slow_disk(2, Some(usage)));
         assert_eq!(finding.observations.iter().any(|line| line.to_string().contains(POD)), is_named);
         assert_eq!(culprit(&finding), None);
+    }
+}
+
+#[test]
+fn hung_member_blames_a_busy_program_only_while_it_waits_for_a_cpu() {
+    for (waiting, expected) in [(1.0, Some(POD)), (0.0, None)] {
+        let hung = with_state(cluster_without_findings(3), 1, MemberState::Hung, "why");
+        let mut evidence = with_host(hung, 1, |host| host.cpu_wait.as_mut().unwrap().waiting = Some(waiting));
+        let mut usage = HostUsage { cpu_busy: Some(1.0), ..host_usage() };
+        usage.consumers[1].cores = Some(3.1);
+        evidence.host_usage = Some(Arc::new(Ok(usage)));
+        assert_eq!(culprit(&worst(&evidence)), expected);
     }
 }
 

@@ -12,7 +12,7 @@ use rustix::fs::statvfs;
 use crate::host::files::{HostFiles, resolve};
 use crate::host::process::procfs::HostProcess;
 use crate::host::settings::setup::EtcdSetup;
-use crate::host::sockets::{is_conflict, is_own_address, listening_sockets};
+use crate::host::sockets::{is_conflict, is_own_address, listening_sockets, own_addresses};
 use crate::model::UntrustedText;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::text::quoted_path;
@@ -20,6 +20,7 @@ use crate::model::units::thousands;
 use crate::snapshot::DirectorySpace;
 
 const MAX_LINES: usize = 5;
+const MAX_ADDRESSES: usize = 4;
 
 /// Adds one line for each path and address in the exit error.
 pub(super) fn with_error_context(host: &HostFiles, setup: &EtcdSetup, etcd: LocalEtcd) -> LocalEtcd {
@@ -75,7 +76,14 @@ fn describe_address(host: &HostFiles, setup: &EtcdSetup, address: SocketAddr) ->
     if !ip.is_unspecified() && !ip.is_loopback() && !is_own_address(&ip.to_string()) {
         let origin = name_in_hosts_file(host, ip).map(|name| format!("; /etc/hosts gives it to {name}"));
         let origin = origin.unwrap_or_default();
-        return Some(format!("{address}: this host does not have that address{origin}"));
+        let mut own = own_addresses(&host.path("/proc/self"));
+        own.retain(|other| !other.is_loopback() && other.is_ipv4() == ip.is_ipv4());
+        let own = if own.is_empty() {
+            String::new()
+        } else {
+            format!(" (it has {})", own.iter().take(MAX_ADDRESSES).join(", "))
+        };
+        return Some(format!("{address}: this host does not have that address{own}{origin}"));
     }
     let Some(socket) = listening_sockets(host).into_iter().find(|s| is_conflict(s.local, address)) else {
         return Some(format!("{address}: nothing listens there now"));

@@ -22,6 +22,9 @@ const MAX_READ: u64 = 256 << 10;
 /// The directory of a lab or of a restore drill has a name that starts with this.
 pub const LAB_DIRECTORY_PREFIX: &str = "etcdtop-lab-";
 pub(super) const DB_FILE: &str = "/member/snap/db";
+/// The counters of the kernel are too coarse for a share of a shorter time.
+pub(super) const MIN_LOAD_INTERVAL: Duration = Duration::from_millis(900);
+pub(super) const ONE_READING: &str = "needs two samples";
 
 /// A process that was running when it was found.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ mod groups;
 mod processes;
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use itertools::Itertools;
@@ -14,6 +14,7 @@ use self::groups::ProcessGroup;
 use self::processes::{ProcessSample, ProcessTable, Work, read_processes};
 use super::cgroup::{CGROUP_ROOT, anonymous_memory, disk_bytes, own_limits};
 use super::cpu::CpuTicks;
+use super::data_disk::{DataPaths, DiskReader};
 use super::disks::{DiskCounters, busiest, read_counters};
 use super::kernel_log::KernelLog;
 use crate::host::files::{HostFiles, read_text};
@@ -26,6 +27,8 @@ use crate::model::metrics::NOW;
 
 /// A limit can change, and the kubelet creates the directory with the name of a pod after its cgroup.
 const MAX_DETAILS_AGE: Duration = Duration::from_secs(30);
+/// etcdtop starts this child as `/proc/self/exe`.
+const MOUNT_PROBE: &str = "exe";
 const MAX_KERNEL_MESSAGES: usize = 20;
 /// The starts of the names of programs that etcd or a control plane needs, or that only start other programs.
 const ESSENTIAL_PROGRAMS: [&str; 16] = [
@@ -71,6 +74,7 @@ struct GroupDetails {
 pub struct UsageReader {
     host: HostFiles,
     disks: Vec<DiskDevice>,
+    stopped_disk: DiskReader,
     processes: ProcessTable,
     details: HashMap<ProcessGroup, GroupDetails>,
     details_read_at: Duration,
@@ -88,6 +92,7 @@ impl UsageReader {
             kernel: KernelLog::open(&host).map(|log| (log, VecDeque::new())),
             host,
             disks: Vec::new(),
+            stopped_disk: DiskReader::default(),
             processes: ProcessTable::new(),
             details: HashMap::new(),
             details_read_at: Duration::ZERO,
@@ -126,6 +131,13 @@ impl UsageReader {
             usage.consumers.push(Consumer { is_essential: self.essential.contains(&name), ..consumer });
         }
         usage
+    }
+
+    /// Like [`Self::read`], for a member that serves no client. It also reads the disk of its data directory.
+    pub fn read_with_directory(&mut self, members: &[u32], data_dir: &Path) -> HostUsage {
+        let disk = self.stopped_disk.read(DataPaths::from_directories(data_dir, None), None).ok();
+        let usage = self.read(members, disk.as_ref().map_or(&[], |disk| &disk.disks));
+        HostUsage { stopped_disk: disk, ..usage }
     }
 
     fn read_kernel_file(&self, name: &str) -> String {
@@ -211,11 +223,14 @@ impl UsageReader {
     }
 
     fn name_of(&self, pid: u32, process: &ProcessSample, members: &[u32]) -> ConsumerName {
+        let own_pid = std::process::id();
         match process.group.as_ref().and_then(|group| self.details.get(group)) {
             _ if is_member(pid, process, members) => ConsumerName::Etcd(pid),
             Some(details) => details.name.clone(),
             None if process.is_kernel => ConsumerName::Kernel,
-            None if pid == std::process::id() => ConsumerName::Etcdtop,
+            None if pid == own_pid || process.parent == own_pid && process.name == MOUNT_PROBE => {
+                ConsumerName::Etcdtop
+            }
             None => ConsumerName::Process(process.name.as_str().into()),
         }
     }

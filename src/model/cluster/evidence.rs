@@ -172,6 +172,11 @@ impl ClusterEvidence {
         self.known_host(m)?.disk.as_ref().ok()
     }
 
+    /// Like [`Self::data_disk`], but also while the member is down, if the processes of this host were read.
+    pub(crate) fn shown_disk(&self, m: &MemberView) -> Option<&DataDisk> {
+        self.data_disk(m).or_else(|| self.usage_beside(m)?.stopped_disk.as_ref())
+    }
+
     /// Returns the problem in words, if the disk is known to be too full for a defragmentation.
     pub(crate) fn disk_shortage(&self, m: &MemberView) -> Option<Sentence> {
         let free = self.data_disk(m)?.free;

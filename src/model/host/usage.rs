@@ -6,12 +6,14 @@ use std::time::Duration;
 use itertools::Itertools;
 use jiff::Timestamp;
 
-use super::{MemberHost, cores};
+use super::{DataDisk, MemberHost, cores};
 use crate::model::text::printable;
 use crate::model::{Bytes, UntrustedText};
 
 /// Below this rate, a program does not slow down even a small cloud volume.
 const MIN_DISK_RATE: Bytes = Bytes(1 << 20);
+/// A smaller amount would be shown as `0.00 cores`.
+const MIN_AMOUNT: f64 = 0.005;
 /// Programs write less than this when they start.
 const MIN_EARLIER_BYTES: Bytes = Bytes(30 << 20);
 /// Above this share of busy time, programs wait for a CPU.
@@ -198,6 +200,8 @@ pub struct HostUsage {
     pub blind_spot: Option<&'static str>,
     /// `None` until the second reading, and if etcd's file system has no block device.
     pub disk: Option<DiskTraffic>,
+    /// The file system of a member whose process was not found.
+    pub stopped_disk: Option<DataDisk>,
     pub core_count: u32,
     /// Share of the time in which the CPUs were busy. `None` until the second reading.
     pub cpu_busy: Option<f64>,
@@ -220,7 +224,7 @@ impl HostUsage {
     /// Returns the largest consumer that uses anything. Our own work is not load.
     pub fn top(&self, resource: Resource) -> Option<&Consumer> {
         let mut ranked = self.ranked(resource).into_iter();
-        ranked.find(|c| c.name != ConsumerName::Etcdtop && c.amount(resource) > Some(0.0))
+        ranked.find(|c| c.name != ConsumerName::Etcdtop && c.amount(resource) >= Some(MIN_AMOUNT))
     }
 
     /// Returns the consumer with the etcd process that has this id. Inside k3s, etcd has none.

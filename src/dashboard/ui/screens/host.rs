@@ -66,7 +66,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
 fn host_chart(state: &State, m: &MemberView, resource: Resource, columns: u16) -> MemberChart {
     let view = &state.shown.view;
     let (host, usage) = (view.known_host(m), view.usage_beside(m));
-    let disk = view.data_disk(m);
+    let disk = view.shown_disk(m);
     let cpu = host.and_then(|host| host.cpu_wait.ok());
     let (name, signal, unit, top, values) = match resource {
         Resource::Disk | Resource::Space => {
@@ -105,13 +105,13 @@ fn host_chart(state: &State, m: &MemberView, resource: Resource, columns: u16) -
 }
 
 fn draw_space(state: &State, area: Rect, surface: &mut Surface, m: &MemberView) {
-    let Some(disk) = state.shown.view.data_disk(m) else {
+    let Some(disk) = state.shown.view.shown_disk(m) else {
         let free = state.shown.view.local_etcd_of(m).and_then(|etcd| etcd.disk_free);
         let inner = surface.pane(area, title("Space", value(free.map(|free| format!("{free} free")))), "");
         let reason = match state.shown.view.of(m).host.as_deref() {
             Some(Ok(host)) => host.disk.as_ref().err().copied().unwrap_or_default(),
             Some(Err(reason)) => reason,
-            None => "etcd does not run",
+            None => "its data directory was not read",
         };
         return surface.lines(inner, wrap(muted(format!("contents unknown: {reason}")), inner.width));
     };
@@ -141,7 +141,7 @@ fn draw_kernel(state: &State, area: Rect, surface: &mut Surface, usage: Option<&
     let inner = surface.pane(area, bold("Kernel"), "");
     let empty = match usage.map(|usage| usage.kernel_messages.as_deref()) {
         None => "reading",
-        Some(None) => "unknown: only root may read the log of the kernel",
+        Some(None) => "unknown: no access to /dev/kmsg, which needs root on the host",
         Some(Some([])) => "no OOM kill, I/O error or blocked task in its log",
         Some(Some(messages)) => {
             let newest = &messages[messages.len().saturating_sub(inner.height.into())..];

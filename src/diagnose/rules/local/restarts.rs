@@ -281,7 +281,10 @@ pub fn add_last_errors(log: &JudgedLog<'_>, finding: &mut Finding) {
             && time_between(entry.last_at, exit_at) <= MAX_ERROR_AGE
     });
     let lines = errors.iter().map(|entry| sentence!("before its last exit: {}", &entry.text));
-    finding.observations.extend(lines);
+    // The last errors of a local member that is down have a table of their own.
+    if !log.member.is_some_and(|m| log.input.view.is_local(m) && !m.state.is_healthy()) {
+        finding.observations.extend(lines);
+    }
     let known = errors.iter().filter_map(|entry| entry.cause).rfind(|cause| *cause != Cause::Internal);
     if let (None, Some(cause)) = (finding.cause, known) {
         let advice = log.advise(cause);

@@ -23,7 +23,6 @@ pub const RULES: &[Rule] = &[
             certificate needs no restart.",
         past: Past::OfMembers("had a wrong peer certificate"),
         find: wrong_certificates,
-        settings: &["peer-cert-file"],
         role: Some(OutageRole::PeerCause),
         layer: Some(Layer::Process),
         explains: |cause, effect, _| explains(cause, effect, RuleId::CertificateExpires),
@@ -112,6 +111,9 @@ fn wrong_certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
     let mut line = sentence!("the peer certificate {} {}", subject, problem);
     line.extend_to(affected.clone());
     let f = add(found, view, &faulty, line, next);
+    if faulty.iter().any(|(_, probe)| probe.is_own) {
+        f.settings.push("peer-cert-file".into());
+    }
     let verb = if probe.is_guessed { "was probably" } else { "was" };
     f.past_statement = sentence!("the peer certificate {verb} wrong{}", Part::Place(affected));
 }

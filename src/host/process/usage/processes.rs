@@ -45,6 +45,7 @@ impl Work {
 pub(super) struct ProcessSample {
     pub name: String,
     pub group: Option<ProcessGroup>,
+    pub parent: u32,
     pub is_kernel: bool,
     /// Whether the previous reading has not had it.
     pub is_new: bool,
@@ -56,7 +57,6 @@ pub(super) struct ProcessSample {
     pub increase: Work,
     /// The work that earlier increases have counted, also for its children.
     counted: Work,
-    parent: u32,
     start_ticks: u64,
     resident_pages: u64,
 }

@@ -40,7 +40,7 @@ pub(super) fn draw(state: &State, area: Rect, surface: &mut Surface, m: &MemberV
     let place = match resource {
         _ if footnotes.is_empty() && blind_spot.is_some() => spans!["incomplete"],
         Resource::Disk if rows.iter().any(|row| !row.consumer.is_per_disk) => spans!["all disks"],
-        Resource::Disk => spans![view.data_disk(m).map(DataDisk::name)],
+        Resource::Disk => spans![view.shown_disk(m).map(DataDisk::name)],
         _ => spans!["on ", name(state, m, 30)],
     };
     let (heading, pressure) = match (resource, usage.map(|usage| usage.pressure).unwrap_or_default()) {
@@ -121,10 +121,10 @@ fn columns<'a, 'r: 'a>(resource: Resource, rows: &[ConsumerRow<'r>]) -> Vec<Colu
         ],
     };
     let label = Column::left("CONSUMER", 1, |row: &ConsumerRow| row.label.clone());
-    let bar = Column::sized("", 1, 6..=30, move |row: &ConsumerRow, width| {
+    let bar = Column::sized("", 1, 6..=14, move |row: &ConsumerRow, width| {
         two_part_bar([row.consumer.amount(resource).unwrap_or(0.0) / most; 2], width, row.style)
     });
-    [label.cut_middle(*NAME_WIDTHS.start()).at_least(*NAME_WIDTHS.end()), bar]
+    [label.cut_middle(*NAME_WIDTHS.start()).at_least(*NAME_WIDTHS.end()).grow_to(60), bar]
         .into_iter()
         .chain(numbers)
         .collect()
