@@ -12,9 +12,7 @@ use itertools::Itertools;
 use jiff::Timestamp;
 use tokio::sync::watch;
 
-use crate::host::{
-    ConnectionReader, HostProcess, MemberProcess, SoughtMember, UsageReader, ValueReader, find_processes,
-};
+use crate::host::{ConnectionReader, HostProcess, SoughtMember, UsageReader, ValueReader, find_processes};
 use crate::model::host::clients::ClientLoad;
 use crate::model::host::usage::HostUsage;
 use crate::model::host::{HostValue, MemberHost, TIMED_OUT};
@@ -147,9 +145,15 @@ impl LocalMembers {
     /// ended.
     fn find(&mut self, sought: Vec<SoughtMember>) -> Vec<(RowKey, HostProcess)> {
         if sought != self.sought || !self.processes().all(HostProcess::is_running) {
-            let mut readers = self.found.drain(..).flatten().flatten().collect_vec();
-            for found in find_processes(&sought) {
-                self.found.push(found.map(|found| Ok(reader_of(found?, &mut readers))));
+            let mut before = std::mem::take(&mut self.found);
+            self.found =
+                find_processes(&sought).into_iter().map(|p| Some(p?.map(ValueReader::new))).collect();
+            for reader in self.found.iter_mut().flatten().flatten() {
+                if let Some(old) =
+                    before.iter_mut().flatten().flatten().find(|old| old.process == reader.process)
+                {
+                    reader.take_counters(old);
+                }
             }
             self.sought = sought;
         }
@@ -169,13 +173,5 @@ impl LocalMembers {
 
     fn processes(&self) -> impl Iterator<Item = &HostProcess> {
         self.found.iter().flatten().flatten().map(|reader| &reader.process)
-    }
-}
-
-/// A process keeps its reader when the state of its member changes, so that its rates have no gap.
-fn reader_of(found: MemberProcess, readers: &mut Vec<ValueReader>) -> ValueReader {
-    match readers.iter().position(|reader| reader.process == found.process) {
-        Some(index) => readers.swap_remove(index),
-        None => ValueReader::new(found),
     }
 }

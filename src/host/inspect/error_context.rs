@@ -81,7 +81,7 @@ fn describe_address(host: &HostFiles, setup: &EtcdSetup, address: SocketAddr) ->
         let own = if own.is_empty() {
             String::new()
         } else {
-            format!(" (it has {})", own.iter().take(MAX_ADDRESSES).join(", "))
+            format!(" (it has {})", own.iter().unique().take(MAX_ADDRESSES).join(", "))
         };
         return Some(format!("{address}: this host does not have that address{own}{origin}"));
     }

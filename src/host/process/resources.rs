@@ -51,6 +51,13 @@ impl ValueReader {
         }
     }
 
+    /// Continues the readings of the same process, so that its rates have no gap after a new search.
+    pub fn take_counters(&mut self, earlier: &mut Self) {
+        self.disk = std::mem::take(&mut earlier.disk);
+        self.cpu_counters = earlier.cpu_counters.take();
+        self.cpu_wait = earlier.cpu_wait;
+    }
+
     /// Blocks while the disk of etcd hangs.
     pub fn read(&mut self) -> MemberHost {
         let cgroups = self.process.read("cgroup");
