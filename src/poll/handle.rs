@@ -261,15 +261,15 @@ impl PollHandle {
         let poll = self.clone();
         JoinSet::from_iter([async move {
             let reader = BlockingState::new(UsageReader::new(HostFiles::this()));
+            let mut _attached = poll.host.read_usage(&reader, &poll.view()).await;
             // The second reading gives the first rates.
             let mut pause = Duration::from_secs(1);
-            let mut _attached;
             loop {
+                sleep(pause).await;
                 let started_at = Instant::now();
                 _attached = poll.host.read_usage(&reader, &poll.view()).await;
-                // A host with very many processes must not lose more than a tenth of a core to this.
-                sleep(pause.max(started_at.elapsed() * 10)).await;
-                pause = USAGE_INTERVAL;
+                // A reading takes long on a large host, but also on a starved one, which needs it most.
+                pause = (started_at.elapsed() * 10).clamp(USAGE_INTERVAL, HOST_INTERVAL);
             }
         }])
     }
