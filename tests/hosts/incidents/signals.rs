@@ -48,7 +48,7 @@ fn stall_that_is_over_is_shown_on_another_host() {
     prepare_slow_disk(m1);
     wait_until_healthy(&cluster.hosts);
     m1.run(&format!("touch /run/slow; {}; rm /run/slow", etcdctl(m1, "put key value")));
-    wait_for_text(m2, "--for 0s", &["fsync stalls, 1 h", "fsync, worst"]);
+    wait_for_text(m2, "--for 0s", &["fsync stalls, 1 h", "fsync max, worst"]);
     let report = m2.try_run("etcdtop diagnose --for 0s -o json").json();
     let mut stalls = report["signals"].as_array().unwrap().iter().filter(|s| s["name"] == "fsync_stalls");
     assert!(stalls.any(|s| s["member"] == "m1" && s["total"].as_f64() >= Some(1.0)), "{report:#}");
