@@ -85,11 +85,8 @@ fn host_chart(state: &State, m: &MemberView, resource: Resource, columns: u16) -
         }
         Resource::Memory => {
             let used = usage.map(|usage| {
-                format!(
-                    "{} of {}",
-                    usage.memory_total.saturating_sub(usage.memory_available),
-                    usage.memory_total
-                )
+                let used = usage.memory_total.saturating_sub(usage.memory_available);
+                format!("{} of {}", percent(used.share_of(usage.memory_total)), usage.memory_total)
             });
             let swap = usage.map(|usage| match usage.swap_used {
                 Some(used) => format!("{used} in swap"),

@@ -124,7 +124,7 @@ fn columns<'a, 'r: 'a>(resource: Resource, rows: &[ConsumerRow<'r>]) -> Vec<Colu
     let bar = Column::sized("", 1, 6..=14, move |row: &ConsumerRow, width| {
         two_part_bar([row.consumer.amount(resource).unwrap_or(0.0) / most; 2], width, row.style)
     });
-    [label.cut_middle(*NAME_WIDTHS.start()).at_least(*NAME_WIDTHS.end()).grow_to(60), bar]
+    [label.cut_middle(*NAME_WIDTHS.start()).at_least(*NAME_WIDTHS.end()), bar]
         .into_iter()
         .chain(numbers)
         .collect()
