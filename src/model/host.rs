@@ -98,7 +98,8 @@ impl DataDisk {
 
     /// Returns a text such as `db 1.20 GiB, WAL 384 MiB, other files 47.0 GiB`.
     pub fn describe_contents(&self) -> Option<String> {
-        let (db, wal) = (self.db_bytes?, self.wal_bytes?);
+        let db = self.db_bytes?;
+        let wal = self.wal_bytes?;
         let rest = self.used.saturating_sub(db).saturating_sub(wal);
         Some(format!("db {db}, WAL {wal}, other files {rest}"))
     }

@@ -5,7 +5,7 @@ use crate::diagnose::finding::{Finding, Layer, MemberKey};
 use crate::model::log::entry::SlowRequests;
 use crate::model::{MemberView, Severity};
 
-/// Fewer slow requests are a hiccup.
+/// A healthy member can log fewer slow requests than this.
 const MIN_SLOW_REQUESTS: u64 = 3;
 
 /// It runs before the tracker, so that such a warning has a start and an end like any other.

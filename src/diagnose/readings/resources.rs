@@ -48,7 +48,7 @@ pub struct MemberResources {
     pub member: String,
     /// Whether the member is on this host. Other members have only the values of `/metrics`.
     pub is_local: bool,
-    /// What the top consumers lack, and why.
+    /// Says which top consumers are missing, and why.
     pub blind_spot: Option<String>,
     pub disk: ResourceRow,
     pub cpu: ResourceRow,
@@ -165,7 +165,7 @@ impl MemberSources<'_> {
         let of_host = self.host.zip(self.usage).and_then(|(host, usage)| usage.of_etcd(host.pid)?.cores);
         let of_metrics = self.signals.iter().find(|r| r.signal.name == names::CPU).and_then(|r| r.now);
         let used = of_host.or(of_metrics.map(|used| used.number));
-        // GOMAXPROCS is the number of cores that etcd can use.
+        // For a member on another host, GOMAXPROCS stands for the number of cores.
         let count =
             self.usage.map(|usage| usage.core_count.into()).or(m.metrics.as_ref().and_then(|s| s.max_cores));
         let own = used.map(|used| match count {

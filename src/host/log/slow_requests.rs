@@ -24,7 +24,7 @@ pub(super) fn count_slow_request(parts: &mut Vec<SlowRequests>, entry: &Entry<'_
         return;
     }
     let Some(request) = parse(entry, at) else { return };
-    // Small reads of the same range are no repeats of a large one.
+    // Small reads of the same range are not repeats of a large one.
     let last = parts
         .iter_mut()
         .rfind(|part| part.has_range_of(&request) && part.is_large_read() == request.is_large_read());

@@ -30,7 +30,7 @@ const MAX_DETAILS_AGE: Duration = Duration::from_secs(30);
 /// etcdtop starts this child as `/proc/self/exe`.
 const MOUNT_PROBE: &str = "exe";
 const MAX_KERNEL_MESSAGES: usize = 20;
-/// The starts of the names of programs that etcd or a control plane needs, or that only start other programs.
+/// Name prefixes of the programs that a user must not stop: the control plane, and launchers such as cron.
 const ESSENTIAL_PROGRAMS: [&str; 16] = [
     "atd",
     "containerd",
@@ -50,7 +50,7 @@ const ESSENTIAL_PROGRAMS: [&str; 16] = [
     "tmux",
 ];
 
-/// The work of a consumer, and the process that has done it. A cgroup has no process.
+/// The work of a consumer, with its process id. The id is `None` for the counters of a cgroup.
 type WorkItem = (ConsumerName, Option<u32>, Work);
 
 /// The totals of the host at one time, and the work since the reading before.
@@ -154,7 +154,8 @@ impl UsageReader {
         Duration::try_from_secs_f64(seconds.unwrap_or(0.0)).unwrap_or_default()
     }
 
-    /// The names of programs say more if a group also has etcdtop, as a container can, or etcd, as k0s has.
+    /// Lists the processes of a group by name if the group has etcdtop, or etcd beside other programs.
+    /// The first happens in a container, and the second with k0s.
     fn split_mixed_groups(&mut self, members: &[u32]) {
         let mut mixed = Vec::from_iter(ProcessGroup::find(&self.read_kernel_file("self/cgroup")));
         for group in members

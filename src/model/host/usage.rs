@@ -97,7 +97,7 @@ pub struct Consumer {
     pub is_per_disk: bool,
     /// `None` until the second reading.
     pub cores: Option<f64>,
-    /// Of its process that has written most.
+    /// The total of the process that has written most.
     pub written: Option<BytesWritten>,
     /// In cores.
     pub cpu_limit: Option<f64>,
@@ -134,7 +134,7 @@ impl Consumer {
         !matches!(self.name, ConsumerName::Etcd(_) | ConsumerName::Etcdtop)
     }
 
-    /// Returns bytes per second, cores or bytes. Of disk space, it is the rate of writes.
+    /// Returns bytes per second, cores or bytes. For disk space, it is the write rate.
     pub fn amount(&self, resource: Resource) -> Option<f64> {
         match resource {
             Resource::Disk => Some(self.disk?.total().as_f64()),
@@ -196,7 +196,7 @@ pub struct HostUsage {
     pub consumers: Vec<Consumer>,
     /// The time that the rates cover. It is zero after the first reading.
     pub span: Duration,
-    /// What the consumers lack, and why.
+    /// Says which values are missing, and why.
     pub blind_spot: Option<&'static str>,
     /// `None` until the second reading, and if etcd's file system has no block device.
     pub disk: Option<DiskTraffic>,

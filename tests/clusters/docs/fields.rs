@@ -15,7 +15,7 @@ use crate::support::operate::fill;
 
 type FieldPaths = BTreeSet<String>;
 
-/// These are null or have fields, depending on what else runs on the machine.
+/// Other programs of the machine decide whether these fields are null. The test checks only that they exist.
 const DEPEND_ON_MACHINE: [&str; 3] =
     ["kernel_messages", "resources[].load.top_client", "resources[].load.top_request"];
 

@@ -65,7 +65,8 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
 
 fn host_chart(state: &State, m: &MemberView, resource: Resource, columns: u16) -> MemberChart {
     let view = &state.shown.view;
-    let (host, usage) = (view.known_host(m), view.usage_beside(m));
+    let host = view.known_host(m);
+    let usage = view.usage_beside(m);
     let disk = view.shown_disk(m);
     let cpu = host.and_then(|host| host.cpu_wait.ok());
     let (name, signal, unit, top, values) = match resource {

@@ -14,7 +14,7 @@ use crate::model::metrics::GrpcMethod;
 use crate::model::units::thousands;
 use crate::model::{Bytes, ClusterEvidence, MemberView};
 
-/// Bytes per second. Less can be the responses to the polls of etcdtop.
+/// Bytes per second. The polls of etcdtop alone can cause a lower rate.
 const MIN_SENT: f64 = 4_096.0;
 
 /// The load of one member in the time of its signals, which is at most about 30 s. `None` means unknown.

@@ -286,7 +286,9 @@ pub fn add_last_errors(log: &JudgedLog<'_>, finding: &mut Finding) {
         finding.observations.extend(lines);
     }
     let known = errors.iter().filter_map(|entry| entry.cause).rfind(|cause| *cause != Cause::Internal);
-    if let (None, Some(cause)) = (finding.cause, known) {
+    if finding.cause.is_none()
+        && let Some(cause) = known
+    {
         let advice = log.advise(cause);
         let is_back = log.member.is_some_and(|m| m.state.is_healthy());
         finding.next = if is_back {

@@ -103,7 +103,8 @@ mod tests {
 
     #[test]
     fn each_driver_leads_to_the_same_group() {
-        let (id, slice_uid) = ("ab".repeat(32), UID.replace('-', "_"));
+        let id = "ab".repeat(32);
+        let slice_uid = UID.replace('-', "_");
         let pod = Some(ConsumerName::Pod(UID.into()));
         let container = Some(ConsumerName::Container(id.as_str().into()));
         let service = Some(ConsumerName::Service("export.service".into()));

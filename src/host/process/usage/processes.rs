@@ -47,7 +47,7 @@ pub(super) struct ProcessSample {
     pub group: Option<ProcessGroup>,
     pub parent: u32,
     pub is_kernel: bool,
-    /// Whether the previous reading has not had it.
+    /// Whether it has started since the previous reading.
     pub is_new: bool,
     /// Whether this user may read its disk counters.
     pub has_disk_counters: bool,
@@ -64,7 +64,7 @@ pub(super) struct ProcessSample {
 /// The processes by their ids.
 pub(super) type ProcessTable = HashMap<u32, ProcessSample>;
 
-/// Reads all processes in `proc`. One that `before` lacks has done all of its work since then.
+/// Reads all processes in `proc`. If a process is not in `before`, all of its work counts as new.
 pub(super) fn read_processes(proc: &Path, mut before: ProcessTable) -> ProcessTable {
     let mut stats = HashMap::new();
     for directory in entries(proc) {
