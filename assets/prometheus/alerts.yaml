@@ -15,17 +15,18 @@ groups:
             )
           )
 
+      # The day on which summer time ends has 25 hours, and the job runs for up to an hour.
       # A job that has never saved a snapshot counts with the time 0.
       - alert: EtcdSnapshotOld
         expr: |
           time() - max by (cluster) (
             etcdtop_snapshot_timestamp_seconds or 0 * etcdtop_run_timestamp_seconds{command="snapshot save", cluster!=""}
-          ) > 86400
+          ) > 26 * 3600
         for: 15m
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.cluster }} has no snapshot of the last 24 hours."
+          summary: "{{ $labels.cluster }} has no snapshot of the last 26 hours."
           description: Save one now with `etcdtop snapshot save`. Then read the log of etcdtop-snapshot, and check that it still starts.
 
       - alert: EtcdSnapshotNotVerified
@@ -95,12 +96,12 @@ groups:
           time() - max by (cluster) (
             etcdtop_last_success_timestamp_seconds{command="defrag"}
             or 0 * etcdtop_run_timestamp_seconds{command="defrag", cluster!=""}
-          ) > 3 * 86400
+          ) > 8 * 86400
         for: 90m
         labels:
           severity: warning
         annotations:
-          summary: No defragmentation of {{ $labels.cluster }} has succeeded in the last 3 days.
+          summary: No defragmentation of {{ $labels.cluster }} has succeeded in the last 8 days.
           description: Read the log of etcdtop-defrag, and check that it still starts. `etcdtop status` shows how full the quota is.
 
       - alert: EtcdtopRunFailed
@@ -138,7 +139,7 @@ groups:
       # With several clusters, copy this rule for each one: absent(etcdtop_run_timestamp_seconds{command="snapshot save", cluster="prod"})
       - alert: EtcdtopSnapshotJobMissing
         expr: absent(etcdtop_run_timestamp_seconds{command="snapshot save"})
-        for: 7h
+        for: 26h
         labels:
           severity: critical
         annotations:

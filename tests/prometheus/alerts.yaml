@@ -7,9 +7,9 @@ tests:
     interval: 30m
     promql_expr_test:
       - expr: &firing count by (alertname, cluster) (ALERTS{alertstate="firing"})
-        eval_time: 6h
+        eval_time: 25h
       - expr: *firing
-        eval_time: 7h
+        eval_time: 26h
         exp_samples:
           - {labels: '{alertname="EtcdtopSnapshotJobMissing"}', value: 1}
 
@@ -25,9 +25,13 @@ tests:
       - {series: 'etcdtop_last_success_timestamp_seconds{instance="b", cluster="prod", command="snapshot drill"}', values: 60x800}
     promql_expr_test:
       - expr: *firing
-        eval_time: 23h
+        eval_time: 26h
       - expr: *firing
-        eval_time: 25h
+        eval_time: 27h
+        exp_samples:
+          - {labels: '{alertname="EtcdSnapshotOld", cluster="prod"}', value: 1}
+      - expr: *firing
+        eval_time: 8d
         exp_samples:
           - {labels: '{alertname="EtcdSnapshotOld", cluster="prod"}', value: 1}
       - expr: *firing

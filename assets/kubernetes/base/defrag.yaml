@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/component: defrag
 spec:
   # The schedule is in UTC, and does not depend on the time zone of the controller manager.
-  schedule: "30 2 * * *"
+  schedule: "30 2 * * 6"
   timeZone: Etc/UTC
   concurrencyPolicy: Forbid
   # If a run cannot start within this time, it is skipped.

@@ -1,4 +1,4 @@
-# Removes old snapshots and saves a new, verified one, every six hours. The snapshots are in /var/lib/etcdtop/snapshots
+# Removes old snapshots and saves a new, verified one, every night. The snapshots are in /var/lib/etcdtop/snapshots
 # on the node that runs the job, and each node keeps its own. A snapshot on the disk of a member is not a backup: copy
 # it to another place, or use a volume of another system for `state`.
 apiVersion: batch/v1
@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/component: snapshot
 spec:
   # The schedule is in UTC, and does not depend on the time zone of the controller manager.
-  schedule: "10 */6 * * *"
+  schedule: "10 0 * * *"
   timeZone: Etc/UTC
   concurrencyPolicy: Forbid
   # If a run cannot start within this time, it is skipped.
@@ -25,8 +25,7 @@ spec:
     spec:
       parallelism: 1
       completions: 1
-      # No automatic retry: the next run starts soon, and the reason (a full disk, no healthy member) probably still
-      # exists.
+      # No automatic retry: the reason (a full disk, no healthy member) probably still exists.
       backoffLimit: 0
       # This is longer than --timeout, so that etcdtop can stop before Kubernetes stops it.
       activeDeadlineSeconds: 3900

@@ -16,7 +16,7 @@ pub const IN_USE_WARNING: u8 = 50;
 
 /// Returns how urgent a defragmentation is. Less in use is never less urgent.
 ///
-/// The findings and the rule `dbFragmented` share it, so the nightly job ends every such finding.
+/// The findings and the rule `dbFragmented` share it, so the weekly job ends every such finding.
 pub fn fragmentation(size: Bytes, in_use: Bytes, quota: Option<Bytes>) -> Option<Severity> {
     /// The smallest file for which the alert of the etcd mixin can fire.
     const LARGE: Bytes = Bytes(200 << 20);
