@@ -395,7 +395,7 @@ impl FinishedJob<'_> {
     }
 }
 
-/// Runs the job of a `CronJob` once, as `docs/start/kubernetes.md` says. The job must succeed.
+/// Runs the job of a `CronJob` once, as `docs/guides/automation.md` says. The job must succeed.
 fn run_cron_job<'a>(nodes: &'a [Host], name: &str) -> FinishedJob<'a> {
     let first = &nodes[0];
     first.run(&format!("kubectl -n etcdtop create job --from=cronjob/etcdtop-{name} {name}"));
