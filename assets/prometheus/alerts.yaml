@@ -1,5 +1,5 @@
 # Alerts for the files of `etcdtop --metrics-file`. The times fit the timers and CronJobs of etcdtop.
-# docs/guides/prometheus-setup.md explains them. For etcd itself, use https://github.com/etcd-io/etcd/tree/main/contrib/mixin.
+# docs/guides/prometheus.md explains them. For etcd itself, use https://github.com/etcd-io/etcd/tree/main/contrib/mixin.
 #
 # Each rule aggregates, so that two replicas of Prometheus cause one alert. Exit codes above 128 mean that a signal stopped the run.
 groups:

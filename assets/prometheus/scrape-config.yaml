@@ -1,4 +1,4 @@
-# Scrapes the etcd of kubeadm. First open port 2381: see docs/guides/prometheus-setup.md.
+# Scrapes the etcd of kubeadm. First open port 2381: see docs/guides/prometheus.md.
 # Copy the job into your prometheus.yml, with the address and the name of each of your control-plane nodes.
 #
 # The list is fixed, because discovery needs the API server, which fails together with etcd.

@@ -1,4 +1,4 @@
-# Scrapes the etcd of kubeadm with the Prometheus Operator. First open port 2381: see docs/guides/prometheus-setup.md.
+# Scrapes the etcd of kubeadm with the Prometheus Operator. First open port 2381: see docs/guides/prometheus.md.
 apiVersion: v1
 kind: Service
 metadata:

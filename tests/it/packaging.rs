@@ -27,7 +27,7 @@ fn install_pages_name_existing_files() {
         ("docs/start/install.md", &["assets/kubectl"][..]),
         ("docs/guides/automation.md", &["assets/kubernetes/base", "assets/kubernetes/secret"]),
         ("docs/guides/automation.md", &["assets/systemd", "assets/cron"]),
-        ("docs/guides/prometheus-setup.md", &["assets/prometheus"]),
+        ("docs/guides/prometheus.md", &["assets/prometheus"]),
     ] {
         let text = read(page);
         for file in directories.iter().flat_map(|directory| files(directory)) {

@@ -86,7 +86,7 @@ fn assert_selectors_match(text: &str, output: &str) {
 
 #[test]
 fn guide_names_each_alert() {
-    let guide = page("guides/prometheus-setup.md");
+    let guide = page("guides/prometheus.md");
     let documented = guide.lines().filter_map(|line| line.strip_prefix("| `Etcd")?.split('`').next());
     let alerts = RULES.lines().filter_map(|line| line.trim().strip_prefix("- alert: Etcd"));
     assert_eq!(documented.sorted().collect_vec(), alerts.sorted().collect_vec());

@@ -1,4 +1,4 @@
-//! Follows `docs/guides/prometheus-setup.md` with a real Prometheus. Debian builds it without discovery for Kubernetes, so
+//! Follows `docs/guides/prometheus.md` with a real Prometheus. Debian builds it without discovery for Kubernetes, so
 //! only the Service of the `ServiceMonitor` is checked.
 
 use etcdtop::host::binaries::cache_directory;
@@ -8,7 +8,7 @@ use crate::host::Host;
 use crate::kubeadm::wait_until_ready;
 use crate::wait_for;
 
-const GUIDE: &str = include_str!("../../../docs/guides/prometheus-setup.md");
+const GUIDE: &str = include_str!("../../../docs/guides/prometheus.md");
 const SCRAPE_CONFIG: &str = include_str!("../../../assets/prometheus/scrape-config.yaml");
 const SERVICE_MONITOR: &str = include_str!("../../../assets/prometheus/service-monitor.yaml");
 
