@@ -42,6 +42,8 @@ async fn commands_run_on_healthy_and_failed_clusters() {
     };
     save(&["snapshot", "save", "/var/backups/etcd/older.db"]);
     cluster.etcdctl(&["put", "later", "x"]);
+    cluster.etcdctl(&["put", "/config/database", "db.example.com"]);
+    cluster.etcdctl(&["del", "/config/database"]);
     cluster.etcdctl(&["del", &service.key]);
     save(&["snapshot", "save", "/var/backups/etcd/prod.db"]);
     // A snapshot without a metadata file.

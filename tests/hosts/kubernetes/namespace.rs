@@ -1,4 +1,4 @@
-//! Follows `docs/runbooks/restore-a-namespace.md`.
+//! Follows `docs/runbooks/restore-keys.md`.
 
 use crate::host::Host;
 use crate::kubeadm::kubectl;
