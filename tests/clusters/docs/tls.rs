@@ -1,4 +1,4 @@
-//! Causes each TLS error in the table of `docs/start/certificates.md`, and compares the messages.
+//! Causes each TLS error in the table of `docs/start/connect.md`, and compares the messages.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +11,7 @@ use crate::support::cluster::TestCluster;
 
 /// Reads the messages in the table.
 fn messages() -> Vec<String> {
-    let text = page("start/certificates.md");
+    let text = page("start/connect.md");
     let at = text.find("| message |").unwrap();
     let rows = text[at..].lines().take_while(|l| l.starts_with('|')).skip(2);
     rows.map(|row| row.split('`').nth(1).unwrap().to_owned()).collect()
