@@ -14,7 +14,7 @@ use crate::os::{PathRule, files};
 pub use super::scenarios::PARTS;
 
 /// Wraps a text of a lesson for a terminal of 80 columns. A line break in the text starts a new paragraph.
-pub fn format_paragraphs(text: &str) -> String {
+pub(crate) fn format_paragraphs(text: &str) -> String {
     text.lines().map(|paragraph| wrap(paragraph, 78_u16).join("\n")).join("\n\n")
 }
 

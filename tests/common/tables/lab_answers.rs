@@ -1,4 +1,4 @@
-//! A right and a wrong answer for each scenario. The tests play them, and `docs/reference/scenarios.md` lists them.
+//! A right and a wrong answer for each scenario. The tests play them, and `docs/reference/scenarios.md` lists the right ones.
 
 use etcdtop::lab::actions::LabAction::{
     AddLearner, AddVoter, CompactByHand, CutOff, DeleteKey, DeleteReports, DestroyAllDisks, DestroyDisk,

@@ -1,62 +1,35 @@
-//! Generates the scenarios in `docs/reference/scenarios.md` and the lessons in `docs/guides/course.md` from their tables.
+//! Generates the solutions in `docs/reference/scenarios.md` and the lessons in `docs/guides/lab.md` from their tables.
 
 use etcdtop::lab::actions::{LabAction, SlotAssignment};
-use etcdtop::lab::course::{PARTS, format_paragraphs, lessons};
+use etcdtop::lab::course::{PARTS, lessons};
 use etcdtop::lab::scenario::Scenario;
 use etcdtop::lab::scenarios::TABLE;
-use etcdtop::lab::texts::{CodeSource, DebriefParagraph, ScenarioTexts};
 use itertools::Itertools;
 
 use crate::common::tables::lab_answers::AnswerStep::{RunAction, TryAction};
 use crate::common::tables::lab_answers::{AnswerStep, answers_of};
 
-pub fn scenarios() -> String {
+pub fn solutions() -> String {
     let mut out = String::new();
-    for s in TABLE.iter() {
-        let slots = SlotAssignment::assign(s.cluster.members, 0);
-        let kind = if s.is_incident { " *(incident)*" } else { "" };
-        let name = s.name;
-        let ScenarioTexts { title, symptom, teaches, steps, debrief, .. } = &**s.texts;
-        let mut text = format!("\n## {name}: {title}{kind}\n\n{symptom}\n\n");
-        text += &format!("Teaches {teaches}.\n\n");
-        text += "<details><summary>For the instructor: steps, the answer, what etcd did</summary>\n\n";
-        for (number, step) in (1..).zip(steps) {
-            text += &format!("{number}. {} Look at: {}.\n", step.task, step.where_to_look);
-        }
-        text += &format!("\n- solves it: {}\n", describe_answer(answers_of(s).right, &slots));
-        text += &format!("- does not: {}\n", describe_answer(answers_of(s).wrong, &slots));
-        text += &format!("\n{}\n\n</details>\n", debrief.iter().map(with_links).join("\n\n"));
-        out += &slots.fill_in_names(&text);
+    for scenario in TABLE.iter() {
+        let slots = SlotAssignment::assign(scenario.cluster.members, 0);
+        let solution = slots.fill_in_names(&describe_answer(answers_of(scenario).right, &slots));
+        out += &format!("\n## {}: {}\n\n", scenario.name, scenario.texts.title);
+        out += &format!("- **Solution:** {solution}\n");
+        out += &format!("- **Question:** {}\n", scenario.texts.question.replace('\n', " "));
+        out += &format!("- **Answer:** {}\n", scenario.texts.answer.replace('\n', " "));
     }
     out
 }
 
-fn with_links(DebriefParagraph { text, sources }: &'static DebriefParagraph) -> String {
-    let link = |source: &'static String| match CodeSource::parse(source) {
-        Some(code) => format!("[{}]({})", code.word, code.url()),
-        None => format!("[etcdtop]({})", source.replace("etcdtop/docs", "..")),
-    };
-    format!("{text} ({})", sources.iter().map(link).join(", "))
-}
-
-/// Each line fits into 80 columns, and each lesson into 24 rows.
-pub fn course() -> String {
-    let mut out = String::new();
+pub fn course_table() -> String {
+    let mut out = String::from("| lesson | scenario | topic | minutes |\n|---|---|---|---|\n");
     let mut all = lessons();
     for (number, part) in (1..).zip(&PARTS) {
-        out += &format!("\n## Part {number}: {} ({} min)\n", part.title, part.minutes());
-        let mut start = 0;
+        out += &format!("| | | **Part {number}: {}** | **{}** |\n", part.title, part.minutes());
         for (number, scenario) in all.by_ref().take(part.lessons.len()) {
             let lesson = scenario.texts;
-            let (name, minutes) = (scenario.name, lesson.minutes);
-            out += &format!("\n### {number}. {}\n\n", lesson.title);
-            out += &format!("`etcdtop lab {name}` starts at minute {start} and takes {minutes} min.\n\n");
-            let text = format!(
-                "{}\n**Ask:** {}\n**Answer:** {}",
-                lesson.introduction, lesson.question, lesson.answer
-            );
-            out += &format!("{}\n", format_paragraphs(&text));
-            start += minutes;
+            out += &format!("| {number} | `{}` | {} | {} |\n", scenario.name, lesson.title, lesson.minutes);
         }
     }
     out
