@@ -21,15 +21,22 @@ pub struct Glossary {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StepExplanations {
-    pub compact: GlossaryEntry,
-    pub defrag: GlossaryEntry,
-    pub move_leader: GlossaryEntry,
-    pub disarm: GlossaryEntry,
-    pub snapshot: GlossaryEntry,
-    pub hash_check: GlossaryEntry,
-    pub delete: GlossaryEntry,
-    pub member: GlossaryEntry,
-    pub test_write: GlossaryEntry,
+    pub compact: StepExplanation,
+    pub defrag: StepExplanation,
+    pub move_leader: StepExplanation,
+    pub disarm: StepExplanation,
+    pub snapshot: StepExplanation,
+    pub hash_check: StepExplanation,
+    pub delete: StepExplanation,
+    pub member: StepExplanation,
+    pub test_write: StepExplanation,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StepExplanation {
+    pub term: String,
+    pub meaning: String,
 }
 
 /// The head of `assets/glossary.toml` describes the fields.
@@ -42,7 +49,6 @@ pub struct GlossaryEntry {
     #[serde(default)]
     pub threshold: String,
     pub etcdctl: String,
-    #[serde(default)]
     pub topics: Vec<Topic>,
 }
 

@@ -21,7 +21,7 @@ use super::operations::member::{MemberChange, MemberRequest};
 use super::operations::perf::{ClusterUsage, PerfOptions};
 use super::operations::snapshot::VerifyLevel;
 use super::plan::run_options::Permille;
-use crate::glossary::{GLOSSARY, GlossaryEntry};
+use crate::glossary::{GLOSSARY, StepExplanation};
 use crate::model::{AlarmKind, MemberId, Revision};
 
 /// What the user has asked for.
@@ -292,7 +292,7 @@ impl StepKind {
         }
     }
 
-    pub(crate) fn explanation(self) -> &'static GlossaryEntry {
+    pub(crate) fn explanation(self) -> &'static StepExplanation {
         match self {
             Self::Compact => &GLOSSARY.steps.compact,
             Self::Defragment => &GLOSSARY.steps.defrag,
@@ -307,7 +307,9 @@ impl StepKind {
     }
 
     /// Returns the explanations of the kinds that `is_wanted`, each once.
-    pub fn explanations(is_wanted: impl Fn(&Self) -> bool) -> impl Iterator<Item = &'static GlossaryEntry> {
+    pub(crate) fn explanations(
+        is_wanted: impl Fn(&Self) -> bool,
+    ) -> impl Iterator<Item = &'static StepExplanation> {
         Self::iter().filter(is_wanted).map(Self::explanation).unique_by(|entry| &entry.term)
     }
 }

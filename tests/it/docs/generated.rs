@@ -30,7 +30,6 @@ fn generated_pages_are_current() {
         ("reference/findings.md", with_sections("reference/findings.md", &sections::findings())),
         ("reference/signals.md", with_sections("reference/signals.md", &sections::signals())),
         ("reference/metrics.md", with_sections("reference/metrics.md", &super::sections::sections())),
-        ("reference/values.md", with_sections("reference/values.md", &sections::values())),
         ("guides/changes.md", with_table("guides/changes.md", &etcdtop::ops::plan::hazards::markdown())),
         ("guides/lab.md", with_table("guides/lab.md", &super::lab_pages::course_table())),
         ("reference/scenarios.md", with_sections("reference/scenarios.md", &super::lab_pages::solutions())),

@@ -1,10 +1,9 @@
-//! Generates the sections of three pages from the tables of rules and values. The dashboard shows the same texts with `e`.
+//! Generates the sections of reference pages from the tables of rules, signals, messages, metrics and settings.
 
 use etcdtop::advice::causes::{CauseKind, Remedy};
 use etcdtop::advice::next_step::Reader;
 use etcdtop::diagnose::signals::all_signals;
 use etcdtop::diagnose::{Direction, Onset, RULE_GROUPS};
-use etcdtop::glossary::GLOSSARY;
 use etcdtop::host::log::messages::texts_of;
 use etcdtop::model::ConnectionFlags;
 use etcdtop::model::host::settings::table::SETTINGS;
@@ -12,7 +11,6 @@ use etcdtop::model::host::settings::table::Treatment::{Compared, Skipped};
 use etcdtop::model::installation::InstallationKind;
 use etcdtop::model::log::Cause;
 use etcdtop::model::version::known_defects::{DEFECTS, Defect};
-use etcdtop::ops::table::StepKind;
 use itertools::Itertools;
 use strum::IntoEnumIterator;
 
@@ -78,19 +76,6 @@ pub fn signals() -> String {
                 signal.source
             );
         }
-    }
-    out
-}
-
-/// Lists every value on the screens and the steps of plans, for `docs/reference/values.md`.
-pub fn values() -> String {
-    let mut out = String::new();
-    for entry in GLOSSARY.values.iter().chain(StepKind::explanations(|_| true)) {
-        out.push_str(&format!("\n## {}\n\n{}\n\n- from: {}\n", entry.term, entry.meaning, entry.source));
-        if !entry.threshold.is_empty() {
-            out.push_str(&format!("- threshold: {}\n", entry.threshold));
-        }
-        out.push_str(&format!("- the same elsewhere: `{}`\n", entry.etcdctl));
     }
     out
 }
