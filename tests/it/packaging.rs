@@ -25,6 +25,7 @@ fn invalid_command_lines_fail_the_check() {
 fn install_pages_name_existing_files() {
     for (page, directories) in [
         ("docs/start/install.md", &["assets/kubectl"][..]),
+        ("docs/start/kubernetes.md", &[]),
         ("docs/guides/automation.md", &["assets/kubernetes/base", "assets/kubernetes/secret"]),
         ("docs/guides/automation.md", &["assets/systemd", "assets/cron"]),
         ("docs/guides/prometheus.md", &["assets/prometheus"]),
