@@ -50,7 +50,7 @@ pub use process::container_engine::may_have_containers;
 pub(crate) use process::peers::{SoughtPeer, read_peer_links};
 pub(crate) use process::procfs::{HostProcess, LAB_DIRECTORY_PREFIX};
 pub use process::record::SeenProcess;
-pub(crate) use process::resources::ValueReader;
+pub(crate) use process::resources::{HostSample, ValueReader};
 pub(crate) use process::search::{SoughtMember, find_processes};
 pub use process::trust::UntrustedServer;
 pub(crate) use process::trust::{check_server_user, etcd_devices, has_etcd};

@@ -5,6 +5,7 @@ pub(super) mod clients;
 pub(super) mod logs;
 pub(super) mod reading;
 
+use std::cell::LazyCell;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -12,7 +13,9 @@ use itertools::Itertools;
 use jiff::Timestamp;
 use tokio::sync::watch;
 
-use crate::host::{ConnectionReader, HostProcess, SoughtMember, UsageReader, ValueReader, find_processes};
+use crate::host::{
+    ConnectionReader, HostProcess, HostSample, SoughtMember, UsageReader, ValueReader, find_processes,
+};
 use crate::model::host::clients::ClientLoad;
 use crate::model::host::usage::HostUsage;
 use crate::model::host::{HostValue, MemberHost, TIMED_OUT};
@@ -164,8 +167,9 @@ impl LocalMembers {
     }
 
     fn read(&mut self) -> Readings {
+        let host = LazyCell::new(HostSample::read);
         let readings = self.sought.iter().zip(&mut self.found).filter_map(|(member, found)| {
-            let reading = found.as_mut()?.as_mut().map(ValueReader::read).map_err(|reason| *reason);
+            let reading = found.as_mut()?.as_mut().map(|reader| reader.read(&host)).map_err(|reason| *reason);
             Some(((member.endpoint.clone(), member.id), Arc::new(reading)))
         });
         readings.collect()

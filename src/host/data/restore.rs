@@ -170,8 +170,7 @@ impl DataDir {
     }
 
     fn find_process(&self, has_file: impl Fn(&HostProcess, &OpenFile) -> bool) -> Option<u32> {
-        let mut trust = HostTrust::read(&HostFiles::this());
-        trust.add_data_directory(&self.path);
+        let trust = HostTrust::with_data_directory(&HostFiles::this(), &self.path);
         let process = trust
             .trusted_servers()
             .find(|process| process.open_files().any(|file| has_file(process, &file)))?;

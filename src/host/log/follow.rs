@@ -188,7 +188,10 @@ impl LogFollower {
             .chain(iter::once(&process).filter_map(source_of_installation));
         let report = sources.find_map(|source| {
             self.tail = LogTail::default();
-            self.tail.summary.unit = unit_name(&HostFiles::this());
+            // Only the journal has lines of systemd.
+            if matches!(source, LogSource::Journal(_)) {
+                self.tail.summary.unit = unit_name(&HostFiles::this());
+            }
             self.restarts =
                 if let LogSource::Pod(file) = &source { self.read_earlier_runs(file) } else { None };
             self.read_from(source)

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use procfs_core::{FromRead, Meminfo};
 
 use super::cgroup::{CGROUP_ROOT, cpu_limits, memory_limit};
-use super::cpu::CpuCounters;
+use super::cpu::{CpuCounters, HostCpu};
 use super::data_disk::{DataPaths, DiskReader};
 use super::procfs::{HostProcess, MIN_LOAD_INTERVAL, ONE_READING, number_after};
 use super::search::{MemberProcess, PROTECTED, find_api_server};
@@ -21,6 +21,19 @@ use crate::model::{Bytes, UntrustedText};
 const API_SERVER_INTERVAL: Duration = Duration::from_secs(300);
 /// The config file and the addresses of the host can change while etcd runs.
 const SETTINGS_INTERVAL: Duration = Duration::from_secs(60);
+
+/// One reading of the CPUs and the memory of the host. All its members share it.
+#[derive(Debug)]
+pub struct HostSample {
+    cpu: HostCpu,
+    memory: Option<Meminfo>,
+}
+
+impl HostSample {
+    pub fn read() -> Self {
+        Self { cpu: HostCpu::read(Path::new("/proc")), memory: Meminfo::from_file("/proc/meminfo").ok() }
+    }
+}
 
 /// Reads the values of one process repeatedly. The load of its disk needs two readings.
 #[derive(Debug)]
@@ -59,16 +72,16 @@ impl ValueReader {
     }
 
     /// Blocks while the disk of etcd hangs.
-    pub fn read(&mut self) -> MemberHost {
+    pub fn read(&mut self, host: &HostSample) -> MemberHost {
         let cgroups = self.process.read("cgroup");
         let cpu_limits = cpu_limits(&cgroups, Path::new(CGROUP_ROOT));
         MemberHost {
             pid: self.process.pid,
             state: self.process.state(),
             disk: self.disk(),
-            memory: memory(&self.process).ok_or("/proc does not show it"),
+            memory: memory(&self.process, host).ok_or("/proc does not show it"),
             memory_limit: memory_limit(&cgroups, Path::new(CGROUP_ROOT)),
-            cpu_wait: self.cpu_wait(cpu_limits.as_deref().unwrap_or_default()),
+            cpu_wait: self.cpu_wait(cpu_limits.as_deref().unwrap_or_default(), host.cpu),
             cpu_limit: cpu_limits.map(|limits| limits.iter().map(|(_, cores)| *cores).reduce(f64::min)),
             files: file_use(&self.process),
             flags: self.flags.clone(),
@@ -94,9 +107,9 @@ impl ValueReader {
         self.disk.read(paths.ok_or("etcd has no open database file")?, Some(&self.process))
     }
 
-    fn cpu_wait(&mut self, limits: &[(PathBuf, f64)]) -> HostValue<CpuWait> {
+    fn cpu_wait(&mut self, limits: &[(PathBuf, f64)], host: HostCpu) -> HostValue<CpuWait> {
         if self.cpu_counters.as_ref().is_none_or(|(_, at)| at.elapsed() >= MIN_LOAD_INTERVAL) {
-            let now = CpuCounters::read(&self.process.directory, limits);
+            let now = CpuCounters::read(&self.process.directory, limits, host);
             if let Some((before, at)) = &self.cpu_counters {
                 self.cpu_wait = Ok(now.since(before, at.elapsed()));
             }
@@ -129,8 +142,8 @@ fn short(value: &str) -> UntrustedText {
     UntrustedText::new(value.chars().take(32).collect::<String>())
 }
 
-fn memory(process: &HostProcess) -> Option<HostMemory> {
-    let host = Meminfo::from_file("/proc/meminfo").ok()?;
+fn memory(process: &HostProcess, host: &HostSample) -> Option<HostMemory> {
+    let host = host.memory.as_ref()?;
     let status = process.read("status");
     Some(HostMemory {
         total: Bytes(host.mem_total),

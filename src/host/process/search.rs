@@ -84,14 +84,28 @@ impl SoughtMember {
         Some(MemberProcess { process, setup: Some(setup), api_server: None })
     }
 
-    /// Returns whether the process has the name of the member, and the start time that the member reports, to
-    /// a hundredth of a second.
-    fn has_started_as(&self, process: &HostProcess, boot_time: i64) -> bool {
+    /// Compares the name, and the start time that the member reports, to a hundredth of a second.
+    fn has_started_as(&self, server: &NamedServer<'_>) -> bool {
+        server.member_name == self.name.raw()
+            && self.started_at.is_some_and(|at| at.as_millisecond().abs_diff(server.started_ms) < 5)
+    }
+}
+
+/// A trusted etcd process, with the member name from its settings.
+struct NamedServer<'a> {
+    process: &'a HostProcess,
+    member_name: String,
+    /// Milliseconds since the Unix epoch.
+    started_ms: i64,
+}
+
+impl<'a> NamedServer<'a> {
+    fn read(process: &'a HostProcess, boot_time: i64) -> Option<Self> {
+        if !process.is_trusted || process.name != "etcd" {
+            return None;
+        }
         let started_ms = boot_time * 1_000 + process.start_ticks.cast_signed() * 10;
-        self.started_at.is_some_and(|at| at.as_millisecond().abs_diff(started_ms) < 5)
-            && process.is_trusted
-            && process.name == "etcd"
-            && process.etcd_settings().is_ok_and(|s| s.name() == self.name.raw())
+        Some(Self { process, member_name: process.etcd_settings().ok()?.name().into(), started_ms })
     }
 }
 
@@ -119,7 +133,6 @@ pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<MemberPr
     let named = HostProcess::find(|name| is_server_name(name) || name == API_SERVER_NAME);
     let (api_servers, mut processes): (Vec<_>, Vec<_>) =
         named.into_iter().partition(|p| p.name == API_SERVER_NAME);
-    // `HostTrust` reads all units of systemd, which is slow.
     if processes.is_empty() {
         return members.iter().map(|_| None).collect();
     }
@@ -131,10 +144,12 @@ pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<MemberPr
     // `etcd gateway` and `etcd grpc-proxy` have no write-ahead log.
     let servers = processes.iter().filter(|p| p.open_files().any(|file| file.is_wal())).collect_vec();
     let server_sockets = LazyCell::new(|| servers.iter().map(|p| (p, p.sockets())).collect_vec());
+    let named_servers = servers.iter().filter_map(|p| NamedServer::read(p, boot_time)).collect_vec();
     let mut found = Vec::new();
     for member in members {
-        if let Ok(process) = servers.iter().filter(|p| member.has_started_as(p, boot_time)).exactly_one() {
-            found.push(Some(Ok(MemberProcess::new(process, &api_servers, &trust))));
+        if let Ok(server) = named_servers.iter().filter(|server| member.has_started_as(server)).exactly_one()
+        {
+            found.push(Some(Ok(MemberProcess::new(server.process, &api_servers, &trust))));
             continue;
         }
         let served = member.server_sockets(&sockets);

@@ -10,6 +10,7 @@
 //! The kernel shows these facts without `CAP_SYS_PTRACE`, so a timer decides as root does.
 //! A fact that cannot be read confirms nothing.
 
+use std::cell::OnceCell;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -65,11 +66,38 @@ impl UntrustedServer {
 
 /// The facts about this host that confirm a process.
 pub(crate) struct HostTrust {
+    host: HostFiles,
     proc: PathBuf,
     mounts: Vec<MountInfo>,
+    /// Read on first use, because that searches all units of systemd.
+    configured: OnceCell<ConfiguredTrust>,
+}
+
+/// The users and data directories that the stored settings and the distributions name.
+struct ConfiguredTrust {
     /// The users of [`ACCOUNTS`] and of the unit, and the owners of the data directories.
     users: Vec<u32>,
     data_directories: Vec<DiskPath>,
+}
+
+impl ConfiguredTrust {
+    fn read(host: &HostFiles, mounts: &[MountInfo]) -> Self {
+        let mut trust = Self { users: configured_accounts(host), data_directories: Vec::new() };
+        for directory in configured_directories(host) {
+            trust.add_data_directory(&directory, mounts);
+        }
+        trust
+    }
+
+    fn add_data_directory(&mut self, directory: &Path, mounts: &[MountInfo]) {
+        let member = directory.join("member");
+        // Any user can create a missing directory in `/tmp`.
+        let mut checked = member.ancestors().filter(|path| PathRule::Named.check_existing(path).is_ok());
+        if mounts::is_responding(&member) {
+            self.users.extend(checked.find_map(|path| Some(path.metadata().ok()?.uid())));
+        }
+        self.data_directories.extend(DiskPath::find(mounts, &resolve_unless_hung(directory)));
+    }
 }
 
 /// A path from the root of its file system. It is the same in all containers.
@@ -105,32 +133,31 @@ fn network_id(process: &Path) -> Option<u64> {
 }
 
 impl HostTrust {
-    /// Reads the accounts, and the data directories of the stored settings and of the distributions.
     pub(crate) fn read(host: &HostFiles) -> Self {
         let proc = host.path("/proc");
-        let users = configured_accounts(host);
-        let mut trust =
-            Self { mounts: read_mounts(&proc.join("self")), proc, users, data_directories: Vec::new() };
-        for directory in configured_directories(host) {
-            trust.add_data_directory(&directory);
+        Self {
+            host: host.clone(),
+            mounts: read_mounts(&proc.join("self")),
+            proc,
+            configured: OnceCell::new(),
         }
-        trust
     }
 
-    /// Trusts the owner and the mounts of one more directory. The directory may have been deleted.
-    pub(crate) fn add_data_directory(&mut self, directory: &Path) {
-        let member = directory.join("member");
-        // Any user can create a missing directory in `/tmp`.
-        let mut checked = member.ancestors().filter(|path| PathRule::Named.check_existing(path).is_ok());
-        if mounts::is_responding(&member) {
-            self.users.extend(checked.find_map(|path| Some(path.metadata().ok()?.uid())));
-        }
-        self.data_directories.extend(DiskPath::find(&self.mounts, &resolve_unless_hung(directory)));
+    /// Also trusts the owner and the mounts of one more directory. The directory may have been deleted.
+    pub(crate) fn with_data_directory(host: &HostFiles, directory: &Path) -> Self {
+        let trust = Self::read(host);
+        let mut configured = ConfiguredTrust::read(host, &trust.mounts);
+        configured.add_data_directory(directory, &trust.mounts);
+        Self { configured: configured.into(), ..trust }
+    }
+
+    fn configured(&self) -> &ConfiguredTrust {
+        self.configured.get_or_init(|| ConfiguredTrust::read(&self.host, &self.mounts))
     }
 
     /// Returns whether the user is root, this user, the caller of sudo or the user of etcd.
     pub(crate) fn has_user(&self, uid: u32) -> bool {
-        is_caller(uid) || self.users.contains(&uid)
+        is_caller(uid) || self.configured().users.contains(&uid)
     }
 
     /// Returns all processes with the name of a server, by process id, and sets their `is_trusted`.
@@ -162,8 +189,11 @@ impl HostTrust {
         let root = Path::new("/");
         let has_root = DiskPath::find(&mounts, root)
             .is_some_and(|theirs| Some(theirs) == DiskPath::find(&self.mounts, root));
-        has_root
-            || self.data_directories.iter().any(|data| mounts.iter().any(|m| data.is_writable_through(m)))
+        if has_root {
+            return true;
+        }
+        let directories = &self.configured().data_directories;
+        directories.iter().any(|data| mounts.iter().any(|m| data.is_writable_through(m)))
     }
 }
 
@@ -289,6 +319,16 @@ mod tests {
             fs::write(file, text).unwrap();
         }
         HostTrust::read(&HostFiles::tree(root.path(), "m1")).servers()[0].is_trusted
+    }
+
+    #[test]
+    fn stored_settings_are_read_only_for_another_user() {
+        let root = tempfile::tempdir().unwrap();
+        let trust = HostTrust::read(&HostFiles::tree(root.path(), "m1"));
+        assert!(trust.has_user(0));
+        assert!(trust.configured.get().is_none());
+        assert!(!trust.has_user(4_001));
+        assert!(trust.configured.get().is_some());
     }
 
     #[test]
