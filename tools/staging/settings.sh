@@ -15,6 +15,13 @@ die() {
 # is_staging_host PID: the machine can have an /opt/staging of its own, so the second mount is checked too.
 is_staging_host() { [ -d "/proc/$1/root/opt/staging" ] && grep -qs ' /opt/tests ' "/proc/$1/mounts"; }
 
+# join_cgroup PATH: the Host screen then counts this shell and its children as that service or pod.
+join_cgroup() {
+  if [ ! -e "$state/has-cgroups" ]; then return; fi
+  mkdir -p "/run/pids/$1"
+  echo $BASHPID >"/run/pids/$1/cgroup.procs"
+}
+
 # inject_fault NAME HOST...
 inject_fault() {
   local fault=$1 host
@@ -26,14 +33,17 @@ inject_fault() {
   done
 }
 
-# call_configmaps NAMESPACE QUERY [CURL_FLAG]...: kubectl is several times slower with large objects.
-call_configmaps() {
+# call_api PATH [CURL_FLAG]...: kubectl is several times slower with large objects.
+call_api() {
   local pki=/etc/kubernetes/pki
   curl --silent --show-error --fail --fail-early --cacert $pki/ca.crt \
     --cert $pki/apiserver-kubelet-client.crt --key $pki/apiserver-kubelet-client.key \
-    --header 'Accept: application/vnd.kubernetes.protobuf' "${@:3}" \
-    "https://${addresses[1]}:6443/api/v1/namespaces/$1/configmaps?$2" >/dev/null
+    --header 'Accept: application/vnd.kubernetes.protobuf' "${@:2}" \
+    "https://${addresses[1]}:6443/$1" >/dev/null
 }
+
+# call_configmaps NAMESPACE QUERY [CURL_FLAG]...
+call_configmaps() { call_api "api/v1/namespaces/$1/configmaps?$2" "${@:3}"; }
 
 # write_configmaps NAMESPACE FIELD_MANAGER MIB: each has 512 KiB. curl makes one call for each number of the range.
 write_configmaps() {

@@ -1,7 +1,7 @@
 #!/bin/bash
 # noisy_neighbour.sh CGROUP: writes to the disk of etcd until it is killed. CGROUP says which service or pod it is.
 #
-# Like a small cloud volume, the disk then takes 7 MB/s from both together. The host needs its own cgroups of
+# Like a small cloud volume, the disk then takes RATE bytes per second from both together. The host needs its own cgroups of
 # version 1 (kubeadm/cgroups.sh). Version 1 limits each cgroup apart, so both share one, and another controller has the name.
 set -euo pipefail
 
@@ -10,9 +10,10 @@ for controller in blkio pids; do
 done
 mkdir -p /run/blkio/volume "/run/pids/$1"
 
-device=/sys/dev/block/$(stat --format=%Hd:%Ld /var/lib/etcd)
+# On staging, /var/lib is a loop device. The limit is on the disk below it, so the loop device is busy.
+device=/sys/dev/block/$(stat --format=%Hd:%Ld /)
 if [ -e "$device/partition" ]; then device=$device/..; fi
-echo "$(<"$device/dev") 7000000" >/run/blkio/volume/blkio.throttle.write_bps_device
+echo "$(<"$device/dev") ${RATE:-7000000}" >/run/blkio/volume/blkio.throttle.write_bps_device
 echo $$ | tee /run/blkio/volume/cgroup.procs >"/run/pids/$1/cgroup.procs"
 
 trap 'echo "$(<"$device/dev") 0" >/run/blkio/volume/blkio.throttle.write_bps_device; rm -f /var/lib/export.tmp' EXIT
