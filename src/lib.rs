@@ -1,7 +1,20 @@
 //! etcdtop: the terminal cockpit for etcd.
 //!
-//! docs/ARCHITECTURE.md lists the modules and which of them may use which.
-//! `tests/it/code/modules.rs` checks that.
+//! This library serves the program, its tests and its tools. Its interface can change in any release.
+//!
+//! # Where to start
+//!
+//! | to learn | read |
+//! |---|---|
+//! | how a command starts | [`cli`] |
+//! | the data of a cluster | [`model::ClusterView`] and [`model::ClusterEvidence`] |
+//! | how etcdtop gets that data | [`poll::ClusterPoller`] |
+//! | how it becomes findings and a verdict | [`diagnose::Diagnoser`] |
+//! | how a change is planned, confirmed and run | [`ops`] |
+//! | how keys and data become a screen | [`dashboard`] |
+//!
+//! `docs/ARCHITECTURE.md` follows one value from a scrape to a pane, file by file, and lists all modules.
+//! `.github/CONTRIBUTING.md` says how to run the tests, and how to add a signal, a rule or an operation.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]
 

@@ -1,6 +1,7 @@
-//! The index of the pages, and links between them.
+//! The index of the pages, their links, and the files that they name.
 
 use std::collections::HashSet;
+use std::path::{Path, PathBuf};
 
 use crate::common::repository::pages::{directory, page, pages};
 
@@ -49,11 +50,22 @@ fn anchor(heading: &str) -> String {
     kept.collect::<String>().to_lowercase().replace(' ', "-")
 }
 
+/// The pages, and the documents outside `docs/`. The names are relative to that directory.
+fn documents() -> Vec<(String, String)> {
+    let others = [
+        "../README.md",
+        "../.github/CONTRIBUTING.md",
+        "../.github/SECURITY.md",
+        "../assets/lab/README.md",
+        "../tests/hosts/README.md",
+    ];
+    pages().into_iter().chain(others.map(|name| (name.to_owned(), page(name)))).collect()
+}
+
 #[test]
 fn links_have_existing_targets() {
     let mut checked = 0;
-    let readme = ("../README.md".to_owned(), page("../README.md"));
-    for (name, text) in pages().into_iter().chain([readme]) {
+    for (name, text) in documents() {
         for (at, _) in text.match_indices("](") {
             let target = text[at + 2..].split(')').next().unwrap();
             if target.starts_with("http") {
@@ -78,9 +90,52 @@ fn links_have_existing_targets() {
     assert_eq!(anchor("The members' data differs"), "the-members-data-differs");
 }
 
+const SOURCE_DIRECTORIES: [&str; 8] =
+    [".ci", ".github", "assets", "docs", "packaging", "src", "tests", "tools"];
+
+fn add_paths(path: PathBuf, found: &mut Vec<PathBuf>) {
+    for entry in std::fs::read_dir(&path).into_iter().flatten() {
+        add_paths(entry.unwrap().path(), found);
+    }
+    found.push(path);
+}
+
+/// Returns whether a code span names a Rust file, or a path that starts with a source directory or a module.
+fn is_source_path(span: &str) -> bool {
+    let is_path = span.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
+    if !is_path || span.starts_with('/') || span.contains("NAME") {
+        return false;
+    }
+    if Path::new(span).extension().is_some_and(|extension| extension == "rs") {
+        return true;
+    }
+    let Some((first, _)) = span.split_once('/') else { return false };
+    SOURCE_DIRECTORIES.contains(&first) || directory().join(format!("../src/{first}.rs")).exists()
+}
+
+/// A document can leave out the start of a path, such as `src/`.
+fn missing_paths<'a>(text: &'a str, existing: &[PathBuf]) -> Vec<&'a str> {
+    let spans = text.lines().flat_map(|line| line.split('`').skip(1).step_by(2));
+    spans.filter(|span| is_source_path(span) && !existing.iter().any(|path| path.ends_with(span))).collect()
+}
+
+#[test]
+fn named_source_files_exist() {
+    let mut existing = Vec::new();
+    for name in SOURCE_DIRECTORIES {
+        add_paths(directory().with_file_name(name), &mut existing);
+    }
+    for (name, text) in documents() {
+        let missing = missing_paths(&text, &existing);
+        assert!(missing.is_empty(), "docs/{name}: these paths do not exist: {missing:?}");
+    }
+    let text = "`diagnose/merge.rs`, `incident/merge.rs`, `ops/gone/`, `tools/gone`, `member/snap/db`";
+    assert_eq!(missing_paths(text, &existing), ["diagnose/merge.rs", "ops/gone/", "tools/gone"]);
+}
+
 #[test]
 fn each_screenshot_is_on_a_page() {
-    let all: String = pages().into_iter().map(|(_, text)| text).chain([page("../README.md")]).collect();
+    let all: String = documents().into_iter().map(|(_, text)| text).collect();
     for file in std::fs::read_dir(directory().join("../screenshots")).unwrap() {
         let name = file.unwrap().file_name().into_string().unwrap();
         assert!(all.contains(&format!("screenshots/{name})")), "no page shows screenshots/{name}: remove it");
