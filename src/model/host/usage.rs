@@ -122,12 +122,18 @@ impl fmt::Display for Consumer {
 }
 
 impl Consumer {
-    /// Returns its name. The etcd of `host` is only `etcd`.
+    /// Returns its name for a table. The etcd of `host` is only `etcd`, and a component of Kubernetes has no namespace.
     pub fn label(&self, host: Option<&MemberHost>) -> String {
-        match host {
-            Some(host) if self.name == ConsumerName::Etcd(host.pid) => "etcd".into(),
-            _ => self.to_string(),
+        if host.is_some_and(|host| self.name == ConsumerName::Etcd(host.pid)) {
+            return "etcd".into();
         }
+        if let ConsumerName::Pod(pod) = &self.name
+            && let Some(("kube-system", name)) = pod.raw().split_once('/')
+            && name.starts_with("kube-")
+        {
+            return printable(name).into_owned();
+        }
+        self.to_string()
     }
 
     const fn can_be_culprit(&self) -> bool {
