@@ -165,6 +165,9 @@ pub struct Culprit {
     pub line: Sentence,
     /// `None` if the user must not stop it.
     pub step: Option<NextStep>,
+    pub resource: Resource,
+    /// Its highest use during this finding: bytes per second, cores or bytes.
+    pub peak: f64,
 }
 
 /// A problem that a rule found. All texts are safe to print.

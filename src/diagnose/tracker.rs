@@ -307,7 +307,8 @@ impl FindingTracker {
     /// Keeps the culprit of each finding, for its pauses and for the time after its end.
     pub(super) fn keep_culprits(&mut self, findings: &[Finding]) {
         for problem in self.problems.iter_mut().filter(|problem| problem.is_found) {
-            if let Some(finding) = findings.iter().find(|f| f.key == problem.latest.key) {
+            let mut all = findings.iter().chain(findings.iter().flat_map(|f| &f.merged));
+            if let Some(finding) = all.find(|f| f.key == problem.latest.key) {
                 problem.culprit.clone_from(&finding.culprit);
             }
         }

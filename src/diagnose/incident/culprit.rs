@@ -42,6 +42,12 @@ pub(super) fn add_culprit(input: &Evidence<'_>, finding: &mut Finding) {
     }
     if let Some(culprit) = &finding.culprit {
         finding.resource = Some(resource);
+        // A part can last longer than the finding that explains it.
+        for part in finding.merged.iter_mut().filter(|part| resource_of(input, part) == Some(resource)) {
+            if part.rows(view).iter().any(|m| view.is_local(m)) {
+                part.culprit = Some(culprit.clone());
+            }
+        }
         if let Some(step) = culprit.step.clone() {
             let step = if remote.is_empty() { step } else { step.on(sentence!("the host of {}", *m)) };
             finding.next.insert_after_actions(step);
@@ -52,9 +58,18 @@ pub(super) fn add_culprit(input: &Evidence<'_>, finding: &mut Finding) {
 /// Only a problem that lasts is compared with the consumers of now.
 fn add_consumer(view: &ClusterEvidence, finding: &mut Finding, resource: Resource, m: &MemberView) {
     let usage = if finding.life.is_lasting() { view.usage_beside(m) } else { None };
-    if let Some(culprit) = usage.and_then(|usage| find(view, usage, resource, m)) {
-        finding.observations.insert(0, culprit.line.clone());
-        finding.culprit = Some(culprit);
+    if let Some(top) = usage.and_then(|usage| find(view, usage, resource, m)) {
+        finding.observations.insert(0, top.line.clone());
+        match finding.culprit.as_ref().filter(|earlier| earlier.resource == resource) {
+            Some(earlier) if earlier.name == top.name => {
+                finding.culprit = Some(Culprit { peak: top.peak.max(earlier.peak), ..top });
+            }
+            // A finding lasts for some time after its culprit has stopped. The next consumer has not caused it.
+            Some(earlier) if top.peak < earlier.peak / 2.0 => {
+                finding.observations.insert(0, sentence!("earlier: {}", &earlier.line));
+            }
+            _ => finding.culprit = Some(top),
+        }
     } else if let Some(earlier) = &finding.culprit {
         finding.observations.insert(0, sentence!("earlier: {}", &earlier.line));
     } else if let Some(usage) = usage {
@@ -136,7 +151,13 @@ fn find(view: &ClusterEvidence, usage: &HostUsage, resource: Resource, m: &Membe
     let stop = NextStep::from(format!("stop or limit {consumer}"));
     let has_unknown_disk = resource == Resource::Disk && usage.disk.is_none() && !consumer.is_per_disk;
     let stop = if has_unknown_disk { stop.only_if("if it uses the disk of etcd") } else { stop };
-    Some(Culprit { name: consumer.to_string(), line, step: (!consumer.is_essential).then_some(stop) })
+    Some(Culprit {
+        name: consumer.to_string(),
+        line,
+        step: (!consumer.is_essential).then_some(stop),
+        resource,
+        peak: consumer.amount(resource)?,
+    })
 }
 
 fn describe(usage: &HostUsage, consumer: &Consumer, resource: Resource, m: &MemberView) -> Sentence {

@@ -145,7 +145,7 @@ impl MemberSources<'_> {
 
     fn describe_top(&self, consumer: &Consumer, resource: Resource) -> Option<String> {
         let scope = if resource == Resource::Disk && !consumer.is_per_disk { " (all disks)" } else { "" };
-        Some(format!("{}, {}{scope}", consumer.label(self.host), consumer.format_amount(resource)?))
+        Some(format!("{}, {}{scope}", consumer.short_label(self.host), consumer.format_amount(resource)?))
     }
 
     fn disk(&self) -> Vec<Option<String>> {

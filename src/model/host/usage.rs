@@ -122,18 +122,23 @@ impl fmt::Display for Consumer {
 }
 
 impl Consumer {
-    /// Returns its name for a table. The etcd of `host` is only `etcd`, and a component of Kubernetes has no namespace.
+    /// Returns its name. The etcd of `host` is only `etcd`.
     pub fn label(&self, host: Option<&MemberHost>) -> String {
-        if host.is_some_and(|host| self.name == ConsumerName::Etcd(host.pid)) {
-            return "etcd".into();
+        match host {
+            Some(host) if self.name == ConsumerName::Etcd(host.pid) => "etcd".into(),
+            _ => self.to_string(),
         }
+    }
+
+    /// Like [`Self::label`], for a narrow column. A component of Kubernetes has no namespace.
+    pub fn short_label(&self, host: Option<&MemberHost>) -> String {
         if let ConsumerName::Pod(pod) = &self.name
             && let Some(("kube-system", name)) = pod.raw().split_once('/')
             && name.starts_with("kube-")
         {
             return printable(name).into_owned();
         }
-        self.to_string()
+        self.label(host)
     }
 
     const fn can_be_culprit(&self) -> bool {

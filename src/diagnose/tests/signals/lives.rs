@@ -13,7 +13,7 @@ use crate::diagnose::{Diagnoser, Diagnosis, Finding, LifeStage, RuleId, Sources}
 use crate::model::host::clients::{ClientLoad, ClientName};
 use crate::model::metrics::totals::ClusterTotals;
 use crate::model::{Bytes, ClusterEvidence, MemberState, Severity, VerdictKind};
-use crate::testing::with_state;
+use crate::testing::{host_usage, with_host, with_state};
 
 /// Returns the diagnosis of every fifth second.
 fn follow(seconds: i64, mut change: impl FnMut(u64, &mut ClusterEvidence)) -> BTreeMap<u64, Diagnosis> {
@@ -54,6 +54,27 @@ fn finding_has_the_value_of_now_and_ends_with_its_peak_and_its_times() {
     assert_eq!([ended.since, ended.life.ended_at()], [Some(at(100)), Some(at(200))]);
     assert_eq!(ended.next.steps(), []);
     assert_eq!([500, 505].map(|s| all[&s].just_ended(at(s.cast_signed())).len()), [1, 0]);
+}
+
+/// The pod stops at 140 s, and the fsyncs recover. The commits stay slow, beside another writer.
+#[test]
+fn only_a_writer_of_similar_size_replaces_the_culprit() {
+    let pod = "pod logging/loki-0";
+    for (mib, expected) in [(2, vec![pod]), (80, vec![pod, "containerd.service"])] {
+        let all = follow(260, |second, view| {
+            slow_commits(second, view);
+            m2(view).wal_fsync = Some(fsyncs(1_000 + second, second.clamp(90, 140) - 90));
+            *view = with_host(view.clone(), 1, |_| {});
+            let (writer, rate) = if second <= 140 { (1, 118) } else { (3, mib) };
+            let mut usage = host_usage();
+            usage.consumers[writer].disk.as_mut().unwrap().writes = Bytes(rate << 20);
+            view.host_usage = Some(Arc::new(Ok(usage)));
+        });
+        assert_eq!(values(&all[&190].findings[0]), "commit m2 600 ms");
+        let findings = all.values().flat_map(|d| d.findings.iter().chain(&d.ended));
+        let culprits = findings.filter_map(|f| Some(f.culprit.as_ref()?.name.as_str()));
+        assert_eq!(culprits.unique().collect_vec(), expected);
+    }
 }
 
 #[test]

@@ -81,17 +81,17 @@ fn choose_rows<'a>(
     }
     let blaming =
         problems_of(&state.shown.findings, m).find(|f| f.resource == Some(resource) && f.culprit.is_some());
-    let culprit = usage.culprit(resource).zip(blaming.map(|finding| finding.severity));
+    let culprit = blaming.and_then(|finding| Some((finding.culprit.as_ref()?, finding.severity)));
     let rows = ranked.into_iter().take(room).map(|consumer| {
         let member = view.members.iter().find(|other| {
             view.known_host(other).is_some_and(|host| consumer.name == ConsumerName::Etcd(host.pid))
         });
-        let text = consumer.label(host);
+        let text = consumer.short_label(host);
         let (label, style) = match (member, culprit) {
             (Some(member), _) => {
                 (styled(text, member_style(state, member.id)), member_style(state, member.id))
             }
-            (_, Some((culprit, severity))) if culprit == consumer => {
+            (_, Some((culprit, severity))) if culprit.name == consumer.to_string() => {
                 (marked(severity, text), Mark::from(severity).color())
             }
             _ => (styled(text, PLAIN), NEUTRAL),
