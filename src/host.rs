@@ -43,7 +43,7 @@ pub use inspect::member::{inspect_files, inspect_host};
 pub(crate) use inspect::upgrade::inspect_for_upgrade;
 #[cfg(test)]
 pub(crate) use log::sample::sample_log;
-pub(crate) use log::{LogFollower, LogTail, report_log};
+pub(crate) use log::{LogFollower, LogSearch, LogTail, report_log};
 pub use log::{LogInputError, read_log, read_named_log};
 pub(crate) use process::clients::ConnectionReader;
 pub use process::container_engine::may_have_containers;

@@ -22,7 +22,7 @@ pub(super) mod supervisor;
 #[cfg(test)]
 mod tests;
 
-pub use follow::{LogFollower, LogTail};
+pub use follow::{LogFollower, LogSearch, LogTail};
 pub use input::{LogInputError, read_log, read_named_log};
 pub use report::report_log;
 pub(super) use report::without_exit;

@@ -1,5 +1,6 @@
 //! Finds the log of a running process, and reads what is new in it.
 
+use std::cell::OnceCell;
 use std::fs::{self, Metadata};
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 use std::iter;
@@ -131,6 +132,43 @@ impl LogTail {
     }
 }
 
+/// The facts about this host that the search for a log may need. All members of one reading share them.
+#[derive(Debug, Default)]
+pub struct LogSearch {
+    unit: OnceCell<Option<String>>,
+    oom_kills: OnceCell<Option<OomKills>>,
+    /// The installations that run, with their process ids.
+    installations: OnceCell<Vec<(u32, Installation)>>,
+}
+
+impl LogSearch {
+    fn unit(&self) -> Option<&str> {
+        self.unit.get_or_init(|| unit_name(&HostFiles::this())).as_deref()
+    }
+
+    fn oom_kills(&self) -> Option<OomKills> {
+        *self.oom_kills.get_or_init(|| read_oom_kills(&HostFiles::this()))
+    }
+
+    fn source_of_installation(&self, process: &HostProcess) -> Option<LogSource> {
+        let host = HostFiles::this();
+        let installations = self.installations.get_or_init(|| running_installations(&host));
+        let (_, installation) = installations.iter().find(|(pid, _)| *pid == process.pid)?;
+        usual_source(&host, installation)
+    }
+}
+
+fn running_installations(host: &HostFiles) -> Vec<(u32, Installation)> {
+    let processes = etcd_processes(host);
+    let mut running = Vec::new();
+    for setup in stored_setups(host) {
+        if let Some(process) = process_of(host, &setup, processes.clone()) {
+            running.push((process.pid, setup.installation()));
+        }
+    }
+    running
+}
+
 /// Reads the log of one process repeatedly. It includes earlier runs, if the source has them.
 #[derive(Debug)]
 pub struct LogFollower {
@@ -161,11 +199,11 @@ impl LogFollower {
     }
 
     /// Blocks while the disk of the log hangs.
-    pub fn read(&mut self) -> HostValue<MemberLog> {
+    pub fn read(&mut self, search: &LogSearch) -> HostValue<MemberLog> {
         let read_at = Timestamp::now();
         self.read_at = Some(Instant::now());
         let report = self.source.take().and_then(|source| self.read_from(source));
-        let mut report = report.or_else(|| self.search()).ok_or(NOT_FOUND)?;
+        let mut report = report.or_else(|| self.find_source(search)).ok_or(NOT_FOUND)?;
         report.restarts = self.restarts.or(report.restarts);
         Ok(MemberLog { report, read_at, oom_kills: self.oom_kills, pod: None })
     }
@@ -179,25 +217,25 @@ impl LogFollower {
     }
 
     /// Uses the first source that has a line of etcd.
-    fn search(&mut self) -> Option<LogReport> {
+    fn find_source(&mut self, search: &LogSearch) -> Option<LogReport> {
         let process = self.process.clone();
         let outputs = written_files(&process).map(LogSource::Output);
         // The later sources take longer to find.
         let mut sources = outputs
-            .chain(iter::once(&process).flat_map(sources_of_cgroup))
-            .chain(iter::once(&process).filter_map(source_of_installation));
+            .chain(iter::once(&process).flat_map(|process| sources_of_cgroup(process, search.unit())))
+            .chain(iter::once(&process).filter_map(|process| search.source_of_installation(process)));
         let report = sources.find_map(|source| {
             self.tail = LogTail::default();
             // Only the journal has lines of systemd.
             if matches!(source, LogSource::Journal(_)) {
-                self.tail.summary.unit = unit_name(&HostFiles::this());
+                self.tail.summary.unit = search.unit().map(str::to_owned);
             }
             self.restarts =
                 if let LogSource::Pod(file) = &source { self.read_earlier_runs(file) } else { None };
             self.read_from(source)
         })?;
         if self.process.is_trusted && report.times_of(LogEvent::Started).count() > 1 {
-            self.oom_kills = read_oom_kills(&HostFiles::this());
+            self.oom_kills = search.oom_kills();
         }
         Some(report)
     }
@@ -261,7 +299,7 @@ impl LogFollower {
 }
 
 /// A user can choose the name of a cgroup, so only that of a trusted process selects a container or a unit.
-fn sources_of_cgroup(process: &HostProcess) -> Vec<LogSource> {
+fn sources_of_cgroup(process: &HostProcess, etcd_unit: Option<&str>) -> Vec<LogSource> {
     let cgroups = process.read("cgroup");
     let mut sources = Vec::new();
     let id = cgroups.split(|c: char| !c.is_ascii_hexdigit()).rfind(|word| word.len() == 64);
@@ -274,19 +312,11 @@ fn sources_of_cgroup(process: &HostProcess) -> Vec<LogSource> {
             container_engines(&HostFiles::this()).map(|engine| LogSource::Container(engine, id.into())),
         );
     }
-    sources.push(LogSource::Journal(match unit_of(&cgroups, unit_name(&HostFiles::this()).as_deref()) {
+    sources.push(LogSource::Journal(match unit_of(&cgroups, etcd_unit) {
         Some(unit) if process.is_trusted => format!("--unit={unit}.service"),
         _ => format!("_PID={}", process.pid),
     }));
     sources
-}
-
-fn source_of_installation(process: &HostProcess) -> Option<LogSource> {
-    let host = HostFiles::this();
-    let setup = stored_setups(&host).find(|setup| {
-        process_of(&host, setup, etcd_processes(&host)).is_some_and(|own| own.pid == process.pid)
-    })?;
-    usual_source(&host, &setup.installation())
 }
 
 /// Returns the place that the column `print_log` of the installation reads.
@@ -367,11 +397,11 @@ mod tests {
         let mut child = cat.stdin(Stdio::piped()).stdout(output).stderr(Stdio::null()).spawn().unwrap();
         let process = HostProcess::from_directory(format!("/proc/{}", child.id()).into()).unwrap();
         let mut follower = LogFollower::new(process);
-        assert_eq!(follower.read().unwrap().report.warnings[0].total.count, 1);
+        assert_eq!(follower.read(&LogSearch::default()).unwrap().report.warnings[0].total.count, 1);
 
         io::Write::write_all(&mut child.stdin.take().unwrap(), LINE.as_bytes()).unwrap();
         child.wait().unwrap();
-        assert_eq!(follower.read().unwrap().report.warnings[0].total.count, 2);
+        assert_eq!(follower.read(&LogSearch::default()).unwrap().report.warnings[0].total.count, 2);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Finds the process of a member.
 //! URLs in flags prove nothing: a tunnel can have the port, and a process can claim any URL.
 
-use std::cell::LazyCell;
+use std::cell::{LazyCell, OnceCell};
 use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -36,8 +36,17 @@ pub struct MemberProcess {
 }
 
 impl MemberProcess {
-    fn new(process: &HostProcess, api_servers: &[HostProcess], trust: &HostTrust) -> Self {
-        Self { process: process.clone(), setup: None, api_server: find_client(process, api_servers, trust) }
+    fn new(
+        process: &HostProcess,
+        api_servers: &[HostProcess],
+        trust: &HostTrust,
+        sockets: &HostSockets,
+    ) -> Self {
+        Self {
+            process: process.clone(),
+            setup: None,
+            api_server: find_client(process, api_servers, trust, sockets),
+        }
     }
 }
 
@@ -84,29 +93,44 @@ impl SoughtMember {
         Some(MemberProcess { process, setup: Some(setup), api_server: None })
     }
 
-    /// Compares the name, and the start time that the member reports, to a hundredth of a second.
-    fn has_started_as(&self, server: &NamedServer<'_>) -> bool {
-        server.member_name == self.name.raw()
-            && self.started_at.is_some_and(|at| at.as_millisecond().abs_diff(server.started_ms) < 5)
-    }
-}
-
-/// A trusted etcd process, with the member name from its settings.
-struct NamedServer<'a> {
-    process: &'a HostProcess,
-    member_name: String,
-    /// Milliseconds since the Unix epoch.
-    started_ms: i64,
-}
-
-impl<'a> NamedServer<'a> {
-    fn read(process: &'a HostProcess, boot_time: i64) -> Option<Self> {
-        if !process.is_trusted || process.name != "etcd" {
-            return None;
-        }
+    /// Returns whether the process has the name of the member, and the start time that the member reports, to
+    /// a hundredth of a second.
+    fn has_started_as(&self, server: &ServerProcess<'_>, boot_time: i64) -> bool {
+        let process = server.process;
         let started_ms = boot_time * 1_000 + process.start_ticks.cast_signed() * 10;
-        Some(Self { process, member_name: process.etcd_settings().ok()?.name().into(), started_ms })
+        self.started_at.is_some_and(|at| at.as_millisecond().abs_diff(started_ms) < 5)
+            && process.is_trusted
+            && process.name == "etcd"
+            && server.member_name() == Some(self.name.raw())
     }
+}
+
+/// A process with a write-ahead log. One search reads each of its details at most once.
+struct ServerProcess<'a> {
+    process: &'a HostProcess,
+    member_name: OnceCell<Option<String>>,
+    sockets: OnceCell<HashSet<u64>>,
+}
+
+impl<'a> ServerProcess<'a> {
+    const fn new(process: &'a HostProcess) -> Self {
+        Self { process, member_name: OnceCell::new(), sockets: OnceCell::new() }
+    }
+
+    fn member_name(&self) -> Option<&str> {
+        self.member_name.get_or_init(|| Some(self.process.etcd_settings().ok()?.name().into())).as_deref()
+    }
+
+    fn sockets(&self) -> &HashSet<u64> {
+        self.sockets.get_or_init(|| self.process.sockets())
+    }
+}
+
+/// The TCP sockets of this host. The kernel needs milliseconds for this list, also if it is short.
+type HostSockets = LazyCell<Vec<TcpSocket>>;
+
+fn host_sockets() -> HostSockets {
+    LazyCell::new(|| tcp_sockets(Path::new("/proc/self")))
 }
 
 /// Returns the inodes of the sockets that serve an address.
@@ -138,18 +162,15 @@ pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<MemberPr
     }
     let trust = HostTrust::read(&HostFiles::this());
     trust.mark_trusted(&mut processes);
-    // The kernel needs milliseconds for this list, also if it is short.
-    let sockets = LazyCell::new(|| tcp_sockets(Path::new("/proc/self")));
+    let sockets = host_sockets();
     let boot_time = number_after(&read_text("/proc/stat"), "btime").unwrap_or_default();
     // `etcd gateway` and `etcd grpc-proxy` have no write-ahead log.
-    let servers = processes.iter().filter(|p| p.open_files().any(|file| file.is_wal())).collect_vec();
-    let server_sockets = LazyCell::new(|| servers.iter().map(|p| (p, p.sockets())).collect_vec());
-    let named_servers = servers.iter().filter_map(|p| NamedServer::read(p, boot_time)).collect_vec();
+    let with_wal = processes.iter().filter(|p| p.open_files().any(|file| file.is_wal()));
+    let servers = with_wal.map(ServerProcess::new).collect_vec();
     let mut found = Vec::new();
     for member in members {
-        if let Ok(server) = named_servers.iter().filter(|server| member.has_started_as(server)).exactly_one()
-        {
-            found.push(Some(Ok(MemberProcess::new(server.process, &api_servers, &trust))));
+        if let Ok(server) = servers.iter().filter(|s| member.has_started_as(s, boot_time)).exactly_one() {
+            found.push(Some(Ok(MemberProcess::new(server.process, &api_servers, &trust, &sockets))));
             continue;
         }
         let served = member.server_sockets(&sockets);
@@ -157,9 +178,9 @@ pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<MemberPr
             found.push(None);
             continue;
         }
-        let serving = server_sockets.iter().filter(|(_, own)| served.iter().all(|s| !s.is_disjoint(own)));
+        let serving = servers.iter().filter(|server| served.iter().all(|s| !s.is_disjoint(server.sockets())));
         found.push(match serving.exactly_one() {
-            Ok((process, _)) => Some(Ok(MemberProcess::new(process, &api_servers, &trust))),
+            Ok(server) => Some(Ok(MemberProcess::new(server.process, &api_servers, &trust, &sockets))),
             Err(_) if !processes.iter().any(HostProcess::is_protected) => None,
             Err(_) => Some(member.find_protected(&trust, &processes).ok_or(PROTECTED)),
         });
@@ -173,12 +194,18 @@ pub(super) fn find_api_server(etcd: &HostProcess) -> Option<HostProcess> {
     if candidates.is_empty() {
         return None;
     }
-    find_client(etcd, &candidates, &HostTrust::read(&HostFiles::this()))
+    find_client(etcd, &candidates, &HostTrust::read(&HostFiles::this()), &host_sockets())
 }
 
-fn find_client(etcd: &HostProcess, candidates: &[HostProcess], trust: &HostTrust) -> Option<HostProcess> {
+fn find_client(
+    etcd: &HostProcess,
+    candidates: &[HostProcess],
+    trust: &HostTrust,
+    host_sockets: &HostSockets,
+) -> Option<HostProcess> {
     for candidate in candidates.iter().filter(|candidate| trust.has_user(candidate.uid)) {
-        let sockets = tcp_sockets(&etcd.directory);
+        let sockets: &[TcpSocket] =
+            if trust.has_host_network(etcd) { host_sockets } else { &tcp_sockets(&etcd.directory) };
         let of_etcd = etcd.sockets();
         let own = candidate.sockets();
         let accepted: HashSet<_> =

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 
 use super::reading::{BlockingState, HostDemand, READ_TIMEOUT, RowKey, key_of};
-use crate::host::{HostProcess, LogFollower, LogTail};
+use crate::host::{HostProcess, LogFollower, LogSearch, LogTail};
 use crate::kubectl::{KubectlError, read_log_since, read_recent_runs};
 use crate::model::host::pods::{KubeContext, PodReport};
 use crate::model::host::{HostValue, TIMED_OUT};
@@ -113,10 +113,11 @@ impl LogPoller {
                     poller.readings().insert(key, Arc::new(Ok(log)));
                 }
             }
+            let search = LogSearch::default();
             for (key, process) in sought {
                 let follower = followers.entry(key.clone()).or_insert_with(|| LogFollower::new(process));
                 if follower.is_due(program_interval) {
-                    let reading = Arc::new(follower.read());
+                    let reading = Arc::new(follower.read(&search));
                     poller.readings().insert(key, reading);
                 }
             }
