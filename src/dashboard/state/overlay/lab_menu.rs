@@ -29,7 +29,9 @@ impl LabMenu {
                 command: format!("$ etcdtop lab {}   (a new cluster)", coach.scenario),
             }));
         }
-        Self { entries, chosen: 0, parent: None }
+        // The advice for a failed member says to open this menu.
+        let chosen = coach.groups.iter().position(|group| group.has_fault).unwrap_or(0);
+        Self { entries, chosen, parent: None }
     }
 
     #[must_use]
@@ -47,6 +49,27 @@ impl LabMenu {
         match self.parent.as_ref()?.selected()? {
             LabMenuEntry::Group(group) => Some(group),
             LabMenuEntry::Action(_) | LabMenuEntry::Restart(_) => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::sample_coach_view;
+
+    #[test]
+    fn menu_opens_at_the_first_fault() {
+        for (faults, expected) in [([false; 3], 0), ([false, true, true], 1)] {
+            let groups = faults.map(|has_fault| ActionGroup {
+                title: String::new(),
+                status: String::new(),
+                has_fault,
+                opens_internals: false,
+                choices: Vec::new(),
+            });
+            let coach = CoachView { groups: groups.into(), ..sample_coach_view() };
+            assert_eq!(LabMenu::new(&coach).chosen, expected);
         }
     }
 }
