@@ -148,7 +148,11 @@ fn effect(state: &State, dialog: &PlanDialog) -> Vec<Sentence> {
             }
         }
         (PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. }, Some(_)) => {
-            vec!["Removes old revisions for good, and cancels the watchers that need them.".into(), waits]
+            vec![
+                "Removes old revisions for good, and cancels the watchers that need them.".into(),
+                "Every key keeps its newest value.".into(),
+                waits,
+            ]
         }
         (PlanRequest::RecoverNoSpace { .. }, None) => vec![waits],
         (PlanRequest::Snapshot { .. }, _) => vec!["Changes nothing in the cluster.".into()],
