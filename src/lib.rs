@@ -25,7 +25,7 @@ pub mod dashboard;
 pub mod diagnose;
 pub mod drill;
 pub mod etcd;
-pub mod glossary;
+mod glossary;
 pub mod host;
 pub mod keys;
 pub mod kubectl;

@@ -27,7 +27,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.cluster }} has no snapshot of the last 26 hours."
-          description: Save one now with `etcdtop snapshot save`. Then read the log of etcdtop-snapshot, and check that it still starts.
+          description: Save one now with `etcdtop snapshot save`. Then read the log of etcdtop-snapshot, and run that job again.
 
       - alert: EtcdSnapshotNotVerified
         expr: |
@@ -41,7 +41,7 @@ groups:
           severity: warning
         annotations:
           summary: The newest snapshot of {{ $labels.cluster }} is damaged or was not verified.
-          description: Run `etcdtop snapshot list` on {{ $labels.instance }} to see why. Then save a new one with `etcdtop snapshot save`.
+          description: Run `etcdtop snapshot list` on {{ $labels.instance }} to see why. Then run the job etcdtop-snapshot again.
 
       # Only one save fails after a drop. This alert stays until the next save after the removal of the held file.
       - alert: EtcdSnapshotHeld
@@ -88,7 +88,7 @@ groups:
           severity: warning
         annotations:
           summary: The defragmentation on {{ $labels.instance }} failed or was refused (exit code {{ $value }}).
-          description: Read the log of etcdtop-defrag. `etcdtop defrag --dry-run` shows whether a check still refuses it.
+          description: Read the log of etcdtop-defrag. `etcdtop defrag --dry-run` shows whether a check still refuses it. Then run that job again.
 
       # A run that had nothing to do is a success.
       - alert: EtcdtopDefragmentationNotDone

@@ -19,8 +19,8 @@ use crate::model::{
     ClusterEvidence, ClusterView, MemberId, MemberState, MemberView, MetricsSample, Revision,
 };
 
-/// Backup practice is one snapshot every 1 to 24 h.
-pub const MAX_SNAPSHOT_AGE: Duration = Duration::from_secs(24 * 3600);
+/// Backup practice is one snapshot every 1 to 24 h. A nightly job can start late, and a day can have 25 h.
+pub const MAX_SNAPSHOT_AGE: Duration = Duration::from_secs(26 * 3600);
 
 /// The newest snapshot of the cluster, as far as it is known.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

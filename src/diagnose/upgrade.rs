@@ -45,7 +45,7 @@ pub fn check_upgrade(
 ) -> Vec<UpgradeCheck> {
     let mut health = check_voters(evidence);
     let mut versions = check_versions(evidence, target, upgrade);
-    let mut backup = UpgradeCheck::new("backup", "a verified snapshot of the last 24 h on this host");
+    let mut backup = UpgradeCheck::new("backup", "a verified snapshot of the last 26 h on this host");
     if sources.backup == LatestSnapshot::Unknown {
         backup.not_checked.push("the cluster id is unknown, or the snapshot directory cannot be read".into());
     }

@@ -66,7 +66,7 @@ impl<C: ClusterApi> Engine<'_, C> {
             }
             self.current += 1;
         }
-        // A nightly job must not report success while the db runs into its quota.
+        // A scheduled job must not report success while the db runs into its quota.
         if let PlanRequest::Defragment(options @ DefragOptions { rule: Some(_), .. }) = &self.plan.request {
             let view = self.cluster.refresh_view(PollScope::Status).await;
             self.plan.missing.extend(find_full_quota(&view, options));

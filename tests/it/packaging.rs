@@ -26,8 +26,10 @@ fn install_pages_name_existing_files() {
     for (page, directories) in [
         ("docs/start/install.md", &["assets/kubectl"][..]),
         ("docs/start/kubernetes.md", &[]),
-        ("docs/guides/automation.md", &["assets/kubernetes/base", "assets/kubernetes/secret"]),
-        ("docs/guides/automation.md", &["assets/systemd", "assets/cron"]),
+        (
+            "docs/guides/automation.md",
+            &["assets/kubernetes/base", "assets/kubernetes/secret", "assets/systemd", "assets/cron"],
+        ),
         ("docs/guides/prometheus.md", &["assets/prometheus"]),
     ] {
         let text = read(page);

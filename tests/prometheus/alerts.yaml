@@ -35,6 +35,11 @@ tests:
         exp_samples:
           - {labels: '{alertname="EtcdSnapshotOld", cluster="prod"}', value: 1}
       - expr: *firing
+        eval_time: 8d3h
+        exp_samples:
+          - {labels: '{alertname="EtcdSnapshotOld", cluster="prod"}', value: 1}
+          - {labels: '{alertname="EtcdtopDefragmentationNotDone", cluster="prod"}', value: 1}
+      - expr: *firing
         eval_time: 16d
         exp_samples:
           - {labels: '{alertname="EtcdSnapshotOld", cluster="prod"}', value: 1}

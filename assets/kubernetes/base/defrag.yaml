@@ -30,8 +30,8 @@ spec:
       backoffLimit: 0
       # This is longer than --timeout, so that etcdtop can stop before Kubernetes stops it.
       activeDeadlineSeconds: 3900
-      # Three days, so that you can read the log of a run on Friday on the next Monday.
-      ttlSecondsAfterFinished: 259200
+      # Eight days, so that you can read the log until the next run.
+      ttlSecondsAfterFinished: 691200
       template:
         metadata:
           labels:

@@ -248,9 +248,9 @@ fn old_unverified_and_missing_snapshots_are_findings() {
     for (backup, action) in [
         (LatestSnapshot::Unknown, None),
         (LatestSnapshot::None, Some(Action::SaveSnapshot)),
-        (LatestSnapshot::Taken { age: hours(23), verified: true, drill_age: Some(hours(1)) }, None),
+        (LatestSnapshot::Taken { age: hours(25), verified: true, drill_age: Some(hours(1)) }, None),
         (
-            LatestSnapshot::Taken { age: hours(25), verified: true, drill_age: None },
+            LatestSnapshot::Taken { age: hours(27), verified: true, drill_age: None },
             Some(Action::SaveSnapshot),
         ),
         (

@@ -171,7 +171,7 @@ async fn alerts_fire_for_old_and_failed_runs() {
     expect(&[failed_drill], 0, &["EtcdtopDrillFailed"]);
     expect(&[differs], 0, &["EtcdtopDrillFailed"]);
     // The runs moved to another host. The old files on the former host must not fire alerts.
-    let former = [&good[1], &refused].map(|file| shift_back(file, 5 * 86_400));
+    let former = [&good[1], &refused].map(|file| shift_back(file, 9 * 86_400));
     expect_alerts(&[("former", &former), ("host", &good)], 0, &[]);
     expect(&former[..1], 0, &["EtcdSnapshotOld"]);
     let with_exit =

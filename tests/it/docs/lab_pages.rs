@@ -53,7 +53,7 @@ fn describe_answer(steps: &[AnswerStep], slots: &SlotAssignment) -> String {
         }
         AnswerStep::RemoveLearner => Some("`m` remove the learner".into()),
         AnswerStep::Shell(line) => Some(format!("`!` `{line}`")),
-        AnswerStep::PrintedCommands => Some("`!` the printed commands".into()),
+        AnswerStep::PrintedCommands => Some("`!` and run the commands that the shell prints".into()),
         AnswerStep::RunAction(action) | AnswerStep::TryAction(action) => {
             Some(format!("`A` {}", action.choice(slots).title))
         }

@@ -14,7 +14,7 @@ use crate::common::run::json;
 use crate::support::cluster::{TestCluster, behind_proxies, test_each_version};
 use crate::support::operate::fill;
 
-const NIGHTLY: &[&str] = &["defrag", "--yes", "--rule", "dbFragmented"];
+const SCHEDULED: &[&str] = &["defrag", "--yes", "--rule", "dbFragmented"];
 const QUOTA: u64 = 16 << 20;
 
 async fn small_cluster() -> TestCluster {
@@ -56,20 +56,20 @@ async fn compact_idle_cluster(version: &str) {
 test_each_version!(compaction_says_what_it_freed_although_no_client_writes, compact_idle_cluster);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nightly_job_ends_the_warning_about_fragmentation() {
+async fn scheduled_job_ends_the_warning_about_fragmentation() {
     let cluster = small_cluster().await;
     let job = JobHost::new(cluster.endpoints_text());
     fill_with_old_revisions(&cluster, 55);
     job.expect_exit(0, &["compact", "--keep", "0", "--yes"]).await;
     assert!(job.expect_exit(1, &["health"]).await.all().contains("reclaimable"));
-    job.expect_exit(0, NIGHTLY).await;
+    job.expect_exit(0, SCHEDULED).await;
     job.expect_exit(0, &["health"]).await;
-    assert!(job.expect_exit(0, NIGHTLY).await.err.contains("nothing to do"));
+    assert!(job.expect_exit(0, SCHEDULED).await.err.contains("nothing to do"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-all: slow"]
-async fn nightly_job_fails_if_old_revisions_fill_the_quota_and_its_advice_works() {
+async fn scheduled_job_fails_if_old_revisions_fill_the_quota_and_its_advice_works() {
     let cluster = small_cluster().await;
     let job = JobHost::new(cluster.endpoints_text());
     // Without the defragmentations, free pages would raise NOSPACE first.
@@ -80,13 +80,13 @@ async fn nightly_job_fails_if_old_revisions_fill_the_quota_and_its_advice_works(
     // This compaction keeps nearly everything.
     let revision = json(&job.expect_exit(0, &["status", "-o", "json"]).await)["revision"].as_u64().unwrap();
     let keep = (revision - 2).to_string();
-    job.expect_exit(1, &[NIGHTLY, &["--compaction", "--keep", &keep]].concat()).await;
-    let failed = job.expect_exit(1, NIGHTLY).await;
+    job.expect_exit(1, &[SCHEDULED, &["--compaction", "--keep", &keep]].concat()).await;
+    let failed = job.expect_exit(1, SCHEDULED).await;
     let advice = failed.err.split_once(&job.printed_command("")).unwrap().1.split_once(". ").unwrap().0;
     assert!(advice.starts_with("defrag --compaction"), "{}", failed.all());
     job.expect_exit(0, &advice.split(' ').chain(["--yes"]).collect::<Vec<_>>()).await;
     assert!(status(&cluster, "dbSize") < QUOTA / 2);
-    job.expect_exit(0, NIGHTLY).await;
+    job.expect_exit(0, SCHEDULED).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -228,8 +228,8 @@ async fn recovery_step_by_step_gets_no_false_warning() {
     fill(&cluster, 1, 1_000, 64);
     job.expect_exit(0, &["snapshot", "save", "--yes"]).await;
     job.expect_exit(0, &["compact", "--keep", "0", "--yes"]).await;
-    let nightly = job.run(&[NIGHTLY, &["--dry-run"]].concat()).await.all();
-    assert!(!nightly.contains("cannot free"), "{nightly}");
+    let scheduled = job.run(&[SCHEDULED, &["--dry-run"]].concat()).await.all();
+    assert!(!scheduled.contains("cannot free"), "{scheduled}");
     let ran = job.expect_exit(0, &["defrag", "--yes"]).await;
     assert!(
         ran.out.contains(&job.printed_command("alarms disarm")) && !ran.err.contains("cannot free"),
