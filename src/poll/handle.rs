@@ -118,8 +118,7 @@ impl PollHandle {
 
     /// Like [`Self::read_host`], with the logs of these members, or of the pods.
     pub async fn read_host_and_logs(&self, mut evidence: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
-        self.host.read(&evidence).await;
-        self.host.read_logs(&evidence, HostDemand::Findings).await;
+        self.host.read_with_logs(&evidence).await;
         self.host.attach(Arc::make_mut(&mut evidence));
         evidence
     }

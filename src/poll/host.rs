@@ -11,7 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use itertools::Itertools;
 use jiff::Timestamp;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
+use tokio::time::timeout;
 
 use crate::host::{
     ConnectionReader, HostProcess, HostSample, SoughtMember, UsageReader, ValueReader, find_processes,
@@ -112,11 +113,28 @@ impl HostPoller {
     }
 
     pub(super) async fn read(&self, view: &ClusterView) {
+        self.read_values(view, Arc::default()).await;
+    }
+
+    /// Reads the values and the logs at the same time.
+    pub(super) async fn read_with_logs(&self, evidence: &ClusterEvidence) {
+        let searched = Arc::new(Notify::new());
+        let logs = async {
+            // If the search hangs, the processes of the last one are used.
+            let _ = timeout(READ_TIMEOUT, searched.notified()).await;
+            self.read_logs(evidence, HostDemand::Findings).await;
+        };
+        tokio::join!(self.read_values(evidence, Arc::clone(&searched)), logs);
+    }
+
+    /// Notifies `searched` when the processes of the members are known.
+    async fn read_values(&self, view: &ClusterView, searched: Arc<Notify>) {
         let sought: Vec<_> = view.members.iter().filter_map(SoughtMember::from_view).collect();
         let processes = Arc::clone(&self.processes);
         let read = self.members.run(READ_TIMEOUT, move |members| {
             let found = members.find(sought);
             *processes.lock().unwrap_or_else(PoisonError::into_inner) = found;
+            searched.notify_one();
             members.read()
         });
         match read.await {

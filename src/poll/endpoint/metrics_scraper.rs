@@ -22,6 +22,13 @@ const PHASE: Duration = Duration::from_millis(61);
 const USUAL_METRICS_URL: &str = "http://*:2381";
 
 /// Scrapes `/metrics` at its own interval while the member responds, and faster while it does not.
+/// The first scrape uses no timer, because even an expired one waits for the next millisecond.
+async fn wait_until_due(last: Option<Instant>, interval: Duration) {
+    if let Some(last) = last {
+        sleep_until(last + interval).await;
+    }
+}
+
 pub(crate) struct MetricsScraper {
     pub(crate) dialer: Dialer,
     pub(crate) reports: ReportSender,
@@ -62,7 +69,7 @@ impl MetricsScraper {
             let interval = if is_hung { HUNG_INTERVAL } else { self.interval.saturating_sub(PHASE) };
             let mut awaited = false;
             tokio::select! {
-                () = sleep_until(last.map_or_else(Instant::now, |at| at + interval)) => {}
+                () = wait_until_due(last, interval) => {}
                 Ok(()) = self.trigger.changed() => awaited = true,
                 changed = self.reachability.changed() => match changed {
                     Ok(()) => continue,
