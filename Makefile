@@ -142,7 +142,7 @@ incident: rust ## record assets/incident.etcdtop again, which `etcdtop replay` s
 	unset SUDO_USER SSH_CONNECTION; USER=operator TMPDIR=/tmp $(TOOLS) incident $(TARGET)/incident.etcdtop'
 	@install -m 644 $(TARGET)/incident.etcdtop assets/incident.etcdtop
 
-screenshots: rust ## create the files in screenshots/ again, from real runs; for a part: PART=staging; needs Debian, root and micromamba
+screenshots: rust ## create the files in screenshots/ again, from real runs; for a part: PART=tour; needs Debian, root, cgroup v1 and micromamba
 	@tools/scripts/fetch-tools demo
 	@$(BUILD_TOOLS)
 	@$(TOOLS) screenshots screenshots $(PART)

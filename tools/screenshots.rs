@@ -220,8 +220,6 @@ fn cluster(directory: &Path) -> Result<()> {
     s.wait("esc close", 60)?;
     s.keys("\x1b")?;
     pause(25);
-    s.show("1")?;
-    s.save_screenshot(directory, "overview")?;
     s.show("7")?;
     // The picture shows the screen of a real cluster, so the menu hides the Raft log.
     s.wait("voted m", 60)?;
@@ -261,8 +259,9 @@ fn no_space(directory: &Path) -> Result<()> {
 type Part = fn(&Path) -> Result<()>;
 
 /// `screenshots DIRECTORY NAME` runs only one of them.
-const PARTS: [(&str, Part); 5] = [
+const PARTS: [(&str, Part); 6] = [
     // It comes first, so that a run without root fails at once.
+    ("tour", staging::save_tour),
     ("staging", staging::save_screenshots),
     ("cluster", cluster),
     ("nospace", no_space),

@@ -41,7 +41,7 @@ impl Session {
         self.run.write(keys)
     }
 
-    fn screen(&self) -> vt100::Parser {
+    pub fn screen(&self) -> vt100::Parser {
         let mut parser = vt100::Parser::new(self.rows, self.columns, 0);
         let output = self.run.output();
         let end = output.windows(END_OF_FRAME.len()).rposition(|bytes| bytes == END_OF_FRAME);
@@ -98,28 +98,6 @@ impl Session {
     pub fn save_screenshot(&self, directory: &Path, name: &str) -> Result<()> {
         let path = directory.join(format!("{name}-{}x{}.svg", self.columns, self.rows));
         std::fs::write(&path, svg::picture(self.screen().screen()))?;
-        eprintln!("{}", path.display());
-        Ok(())
-    }
-
-    /// Saves what the screen has shown since `from`, with at most two frames per second.
-    pub fn save_animation(&self, directory: &Path, name: &str, from: Instant) -> Result<()> {
-        const STEP: Duration = Duration::from_millis(500);
-        /// The last frame stays, so that it can be read.
-        const PAUSE: Duration = Duration::from_secs(5);
-        let mut parser = vt100::Parser::new(self.rows, self.columns, 0);
-        let mut frames: Vec<(Duration, svg::Frame)> = Vec::new();
-        for (at, bytes) in self.run.output_over_time() {
-            let at = at.saturating_duration_since(from);
-            if !at.is_zero() && frames.last().is_none_or(|(last, _)| at >= *last + STEP) {
-                let start = if frames.is_empty() { Duration::ZERO } else { at };
-                frames.push((start, svg::frame(parser.screen())));
-            }
-            parser.process(&bytes);
-        }
-        frames.push((from.elapsed(), svg::frame(parser.screen())));
-        let path = directory.join(format!("{name}.svg"));
-        std::fs::write(&path, svg::animation((self.rows, self.columns), &frames, from.elapsed() + PAUSE))?;
         eprintln!("{}", path.display());
         Ok(())
     }

@@ -5,24 +5,31 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use color_eyre::Result;
-use color_eyre::eyre::{OptionExt, bail};
+use color_eyre::eyre::{OptionExt, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::session::{Session, pause};
+use super::svg::Animation;
 use crate::run::program;
 
 const START: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tools/staging/start");
 const ON: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tools/staging/on");
 const MEMBERS: usize = 3;
 
-/// More than half of the db becomes reclaimable. The second burst stays, because the data in use makes the
-/// stall. The API server would compact only after several minutes.
+/// About 40% of the db becomes reclaimable, which is no warning yet. The second burst stays, because the data in
+/// use makes the stall. The API server would compact only after several minutes.
 const FRAGMENT_DB: &str = r#"
-burst 200
+burst 110
 repair burst
-burst 150
+burst 170
 revision=$(etcdctl get / --write-out=fields | sed -n 's/^"Revision" : //p')
 etcdctl compaction --physical --command-timeout=60s "$revision"
+"#;
+
+/// Makes the member of this host the leader, so that the slow disk of another host delays only a follower.
+const MOVE_LEADER_HERE: &str = r#"
+endpoints=$(etcdctl member list | cut -d , -f 5 | paste -sd , | tr -d ' ')
+etcdctl --endpoints="$endpoints" move-leader "$(etcdctl member list | grep "$HOSTNAME" | cut -d , -f 1)"
 "#;
 
 /// The hosts are removed when this is dropped.
@@ -90,8 +97,6 @@ impl Drop for StagingHosts {
 fn hung_member(hosts: &StagingHosts, directory: &Path) -> Result<()> {
     let mut s = hosts.open_dashboard(120, 34)?;
     pause(30);
-    let from = Instant::now();
-    pause(2);
     hosts.run(3, "pkill -STOP --exact etcd")?;
     s.wait("hung", 20)?;
     let hung_at = Instant::now();
@@ -99,8 +104,6 @@ fn hung_member(hosts: &StagingHosts, directory: &Path) -> Result<()> {
     pause(8);
     hosts.run(3, "pkill -CONT --exact etcd")?;
     s.wait_healthy(MEMBERS, 30)?;
-    pause(2);
-    s.save_animation(directory, "hung-animated", from)?;
     // Two steps of 10 s then lead to the middle of the hang.
     std::thread::sleep(Duration::from_secs(24).saturating_sub(hung_at.elapsed()));
     for _ in 0..2 {
@@ -139,46 +142,103 @@ fn heavy_reader(hosts: &StagingHosts, directory: &Path) -> Result<()> {
     s.quit()
 }
 
-/// Before, during and after a rolling defragmentation.
-fn rolling_defragmentation(hosts: &StagingHosts, directory: &Path) -> Result<()> {
-    // A dashboard that sees the bursts would warn of the growth.
-    hosts.run(1, FRAGMENT_DB)?;
-    let mut s = hosts.open_dashboard(120, 34)?;
-    s.wait("is reclaimable", 60)?;
-    pause(10);
-    let name = s.text().split_whitespace().nth(1).ok_or_eyre("the screen has no name")?.to_owned();
-    s.keys("D")?;
-    s.wait("enter defragment", 30)?;
-    s.save_screenshot(directory, "plan")?;
-    s.keys(&name)?;
-    pause(1);
-    let from = Instant::now();
-    pause(2);
-    s.keys("\r")?;
-    s.wait("esc close", 120)?;
-    s.wait("done in ", 5)?;
-    pause(1);
-    s.save_animation(directory, "defragmentation-animated", from)?;
-    s.save_screenshot(directory, "defragmentation")?;
-    s.quit()
+/// The animation of README.md, and the dashboard that it shows.
+struct Tour {
+    session: Session,
+    animation: Animation,
 }
 
-/// The Log, while the disk of this host is slow.
-fn slow_disk(hosts: &StagingHosts, directory: &Path) -> Result<()> {
-    let mut s = hosts.open_dashboard(120, 40)?;
-    s.show("4")?;
-    hosts.run(1, "slow-disk 1")?;
-    pause(20);
-    s.wait("slow fdatasync", 30)?;
-    s.save_screenshot(directory, "log")?;
-    s.quit()
+impl Tour {
+    const FRAME: Duration = Duration::from_millis(400);
+
+    /// Adds the present screen, for long enough to read it.
+    fn hold(&mut self, caption: &str, seconds: u64) {
+        self.animation.add_frame(self.session.screen().screen(), caption, Duration::from_secs(seconds));
+    }
+
+    /// Records `count` frames. They play `speed` times as fast.
+    fn record(&mut self, caption: &str, speed: u32, count: usize) {
+        let caption = if speed > 1 { format!("{caption} ({speed}× speed)") } else { caption.to_owned() };
+        for _ in 0..count {
+            let start = Instant::now();
+            self.animation.add_frame(self.session.screen().screen(), &caption, Self::FRAME);
+            std::thread::sleep((Self::FRAME * speed).saturating_sub(start.elapsed()));
+        }
+    }
+
+    fn record_until(&mut self, caption: &str, speed: u32, text: &str) -> Result<()> {
+        let deadline = Instant::now() + Duration::from_secs(120);
+        while !self.session.text().contains(text) && Instant::now() < deadline {
+            self.record(caption, speed, 1);
+        }
+        self.session.wait(text, 1)
+    }
+
+    fn healthy(&mut self, directory: &Path) -> Result<()> {
+        // The charts need a history.
+        pause(60);
+        self.session.wait("HEALTHY", 60)?;
+        self.session.save_screenshot(directory, "overview")?;
+        self.record("A healthy cluster", 5, 7);
+        Ok(())
+    }
+
+    fn slow_disk(&mut self, hosts: &StagingHosts, directory: &Path) -> Result<()> {
+        hosts.run(1, "noisy-neighbour")?;
+        self.record_until("A disk becomes slow", 10, "CRITICAL")?;
+        self.record("A disk becomes slow", 10, 3);
+        self.session.wait("top consumer: pod logging/loki-0", 30)?;
+        self.hold("etcdtop names the member, and the pod that uses its disk", 4);
+        self.session.keys("f")?;
+        self.session.wait("╭ Disk I/O", 10)?;
+        self.hold("Press f for the evidence", 4);
+        self.session.save_screenshot(directory, "host")?;
+        self.session.show("4")?;
+        pause(3);
+        self.session.save_screenshot(directory, "log")?;
+        self.session.show("1")?;
+        hosts.run(1, "repair noisy-neighbour")?;
+        self.record_until("You stop the pod, and the member recovers", 15, "HEALTHY")
+    }
+
+    fn rolling_defragmentation(&mut self, directory: &Path) -> Result<()> {
+        let text = self.session.text();
+        let name = text.split_whitespace().nth(1).ok_or_eyre("the screen has no name")?;
+        self.session.keys("D")?;
+        self.session.wait("enter defragment", 30)?;
+        pause(2);
+        self.session.save_screenshot(directory, "plan")?;
+        self.hold("Press D to plan a rolling defragmentation", 4);
+        self.session.confirm(name)?;
+        let caption = "One member at a time, the leader last";
+        self.record_until(caption, 1, "2 of 3")?;
+        self.record(caption, 1, 2);
+        self.session.save_screenshot(directory, "defragmentation")?;
+        self.record_until(caption, 1, "done in ")?;
+        pause(2);
+        self.hold("The space is reclaimed", 4);
+        Ok(())
+    }
+}
+
+/// A fault stays in the history of a member, so the animation has its own hosts.
+pub fn save_tour(directory: &Path) -> Result<()> {
+    let hosts = StagingHosts::start()?;
+    ensure!(Path::new(&hosts.state_directory).join("has-cgroups").exists(), "the part tour needs cgroup v1");
+    // A dashboard that sees the bursts would warn of the growth.
+    hosts.run(1, FRAGMENT_DB)?;
+    hosts.run(1, "etcdtop snapshot save")?;
+    hosts.run(2, MOVE_LEADER_HERE)?;
+    let mut tour = Tour { session: hosts.open_dashboard(120, 40)?, animation: Animation::default() };
+    tour.healthy(directory)?;
+    tour.slow_disk(&hosts, directory)?;
+    tour.rolling_defragmentation(directory)?;
+    std::fs::write(directory.join("tour.svg"), tour.animation.to_svg())?;
+    tour.session.quit()
 }
 
 pub fn save_screenshots(directory: &Path) -> Result<()> {
     let hosts = StagingHosts::start()?;
-    // The order matters. Load would list the bursts as slow requests, and a fault stays in the next pictures.
     heavy_reader(&hosts, directory)?;
-    rolling_defragmentation(&hosts, directory)?;
-    hung_member(&hosts, directory)?;
-    slow_disk(&hosts, directory)
+    hung_member(&hosts, directory)
 }

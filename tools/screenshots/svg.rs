@@ -4,55 +4,84 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use itertools::Itertools;
+
 /// The size of a character cell.
 const CELL: (f32, f32) = (8.4, 17.0);
 const MARGIN: f32 = 12.0;
 const BACKGROUND: &str = "#101216";
 const TEXT: &str = "#d6d9e0";
 
-/// The rows of a screen as SVG elements. Equal rows give equal texts.
-pub type Frame = Vec<String>;
-
-pub fn frame(screen: &vt100::Screen) -> Frame {
+/// The SVG elements of a screen, one on each line. Elements do not overlap, so their order does not matter.
+fn draw_screen(screen: &vt100::Screen) -> String {
     (0..screen.size().0).map(|row| draw_row(screen, row)).collect()
 }
 
 pub fn picture(screen: &vt100::Screen) -> String {
-    document(screen.size(), &frame(screen).concat())
+    document(screen.size(), &draw_screen(screen))
 }
 
-/// Shows each frame from its time until the next one, and starts again at the end.
-pub fn animation(size: (u16, u16), frames: &[(Duration, Frame)], length: Duration) -> String {
-    let mut body = String::new();
-    for row in 0..usize::from(size.0) {
-        // Most rows are the same in many frames, so each different row is written once, with the times that show it.
-        let mut versions: BTreeMap<&str, Vec<(f32, bool)>> = BTreeMap::new();
-        let mut last = "";
-        for (at, frame) in frames {
-            let (now, share) = (frame[row].as_str(), at.as_secs_f32() / length.as_secs_f32());
-            if now != last {
-                versions.entry(last).or_default().push((share, false));
-                versions.entry(now).or_default().push((share, true));
-                last = now;
+/// Screens with a caption above them, in an endless loop.
+#[derive(Default)]
+pub struct Animation {
+    size: (u16, u16),
+    length: Duration,
+    /// Most elements are the same in many frames. So each has the times at which it appears and disappears, in turn.
+    elements: BTreeMap<String, Vec<Duration>>,
+}
+
+impl Animation {
+    const CAPTION_ROWS: u16 = 3;
+
+    pub fn add_frame(&mut self, screen: &vt100::Screen, caption: &str, duration: Duration) {
+        self.size = screen.size();
+        let caption = format!(
+            "<text x=\"50%\" y=\"-20\" text-anchor=\"middle\" font-family=\"sans-serif\" font-size=\"20\" \
+             fill=\"#fff\">{caption}</text>"
+        );
+        for element in draw_screen(screen).lines().chain([caption.as_str()]) {
+            let times = self.elements.entry(element.to_owned()).or_default();
+            if times.last() == Some(&self.length) {
+                times.pop();
+            } else {
+                times.push(self.length);
             }
+            times.push(self.length + duration);
         }
-        for (elements, mut changes) in versions.into_iter().filter(|(elements, _)| !elements.is_empty()) {
-            if changes[0].0 > 0.0 {
-                changes.insert(0, (0.0, false));
-            }
-            let join =
-                |text: fn(&(f32, bool)) -> String| changes.iter().map(text).collect::<Vec<_>>().join(";");
-            let times = join(|(share, _)| format!("{share:.4}"));
-            let values = join(|(_, is_shown)| if *is_shown { "inline" } else { "none" }.to_owned());
-            let _ = writeln!(
-                body,
-                "<g><animate attributeName=\"display\" dur=\"{:.1}s\" repeatCount=\"indefinite\" calcMode=\"discrete\" \
-                 keyTimes=\"{times}\" values=\"{values}\"/>{elements}</g>",
-                length.as_secs_f32()
-            );
-        }
+        self.length += duration;
     }
-    document(size, &body)
+
+    pub fn to_svg(&self) -> String {
+        let mut groups: BTreeMap<&[Duration], String> = BTreeMap::new();
+        for (element, times) in &self.elements {
+            groups.entry(times).or_default().push_str(element);
+        }
+        let top = f32::from(Self::CAPTION_ROWS) * CELL.1;
+        let mut body = format!(
+            "<rect width=\"100%\" height=\"{top}\" rx=\"8\" fill=\"#2a2f3a\"/><g transform=\"translate(0 {top})\">\n"
+        );
+        for (times, elements) in groups {
+            body.push_str(&self.draw_group(times, &elements));
+        }
+        document((self.size.0 + Self::CAPTION_ROWS, self.size.1), &(body + "</g>"))
+    }
+
+    fn draw_group(&self, times: &[Duration], elements: &str) -> String {
+        let mut changes = times.iter().copied().zip(["inline", "none"].into_iter().cycle()).collect_vec();
+        if !times[0].is_zero() {
+            changes.insert(0, (Duration::ZERO, "none"));
+        }
+        let shares =
+            changes.iter().map(|(at, _)| format!("{:.4}", at.div_duration_f32(self.length))).join(";");
+        let values = changes.iter().map(|(_, value)| value).join(";");
+        // A viewer without animations shows the first frame.
+        let first = changes[0].1;
+        format!(
+            "<g display=\"{first}\"><animate attributeName=\"display\" dur=\"{:.1}s\" repeatCount=\"indefinite\" \
+             calcMode=\"discrete\" keyTimes=\"{shares}\" values=\"{values}\"/>{elements}</g>\n",
+            self.length.as_secs_f32()
+        )
+    }
 }
 
 fn document((rows, columns): (u16, u16), body: &str) -> String {
@@ -120,20 +149,25 @@ impl Style {
             );
         }
         if text.trim().is_empty() {
+            if self.background.is_some() {
+                out.push('\n');
+            }
             return;
         }
         let color = &self.color;
         if self.is_graphic {
             let mut path = String::new();
             let mut opacity = 1.0;
+            let mut all = Vec::new();
             for (i, c) in (0_u16..).zip(text.chars()) {
                 let Some((rectangles, shade)) = shapes(c) else { continue };
                 opacity = shade;
-                for [left, top, w, h] in rectangles {
-                    let (left, top) = (x + (f32::from(i) + left) * CELL.0, y + top * CELL.1);
-                    let (w, h) = (w * CELL.0, h * CELL.1);
-                    let _ = write!(path, "M{left:.1} {top:.1}h{w:.1}v{h:.1}h-{w:.1}z");
-                }
+                all.extend(rectangles.into_iter().map(|[left, top, w, h]| [f32::from(i) + left, top, w, h]));
+            }
+            for [left, top, w, h] in all.into_iter().coalesce(|a, b| join_rectangles(a, b).ok_or((a, b))) {
+                let (left, top) = (x + left * CELL.0, y + top * CELL.1);
+                let (w, h) = (w * CELL.0, h * CELL.1);
+                let _ = write!(path, "M{left:.1} {top:.1}h{w:.1}v{h:.1}h-{w:.1}z");
             }
             let _ = writeln!(out, "<path fill=\"{color}\" fill-opacity=\"{opacity}\" d=\"{path}\"/>");
             return;
@@ -148,6 +182,12 @@ impl Style {
             y + 13.0,
         );
     }
+}
+
+/// Returns one rectangle if the second continues the first to the right.
+fn join_rectangles([left, top, width, height]: [f32; 4], next: [f32; 4]) -> Option<[f32; 4]> {
+    let gaps = [next[0] - left - width, next[1] - top, next[3] - height];
+    gaps.iter().all(|gap| gap.abs() < 0.001).then_some([left, top, width + next[2], height])
 }
 
 /// The rectangles of a block, a line or a braille pattern, as shares of a cell: left, top, width, height. With the
