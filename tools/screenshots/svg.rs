@@ -118,8 +118,8 @@ struct Style {
     color: String,
     background: Option<String>,
     is_bold: bool,
-    /// Drawn as shapes, because fonts leave gaps between blocks.
-    is_graphic: bool,
+    /// `Some` if the cell is drawn as shapes, because fonts leave gaps between blocks.
+    shape_opacity: Option<f32>,
 }
 
 impl Style {
@@ -134,7 +134,7 @@ impl Style {
             color: color.unwrap_or_else(|| TEXT.into()),
             background,
             is_bold: cell.bold(),
-            is_graphic: cell.contents().chars().next().is_some_and(|c| shapes(c).is_some()),
+            shape_opacity: cell.contents().chars().next().and_then(shapes).map(|(_, opacity)| opacity),
         }
     }
 
@@ -155,13 +155,11 @@ impl Style {
             return;
         }
         let color = &self.color;
-        if self.is_graphic {
+        if let Some(opacity) = self.shape_opacity {
             let mut path = String::new();
-            let mut opacity = 1.0;
             let mut all = Vec::new();
             for (i, c) in (0_u16..).zip(text.chars()) {
-                let Some((rectangles, shade)) = shapes(c) else { continue };
-                opacity = shade;
+                let Some((rectangles, _)) = shapes(c) else { continue };
                 all.extend(rectangles.into_iter().map(|[left, top, w, h]| [f32::from(i) + left, top, w, h]));
             }
             for [left, top, w, h] in all.into_iter().coalesce(|a, b| join_rectangles(a, b).ok_or((a, b))) {
