@@ -173,12 +173,12 @@ pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<MemberPr
             found.push(Some(Ok(MemberProcess::new(server.process, &api_servers, &trust, &sockets))));
             continue;
         }
-        let served = member.server_sockets(&sockets);
-        if served.is_empty() {
+        let inodes = member.server_sockets(&sockets);
+        if inodes.is_empty() {
             found.push(None);
             continue;
         }
-        let serving = servers.iter().filter(|server| served.iter().all(|s| !s.is_disjoint(server.sockets())));
+        let serving = servers.iter().filter(|server| inodes.iter().all(|s| !s.is_disjoint(server.sockets())));
         found.push(match serving.exactly_one() {
             Ok(server) => Some(Ok(MemberProcess::new(server.process, &api_servers, &trust, &sockets))),
             Err(_) if !processes.iter().any(HostProcess::is_protected) => None,
