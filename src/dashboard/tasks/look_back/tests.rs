@@ -364,7 +364,8 @@ fn zoom_shows_an_incident_that_is_older_than_15_minutes() {
     for (title, is_visible) in [("LAST 2 H", true), ("LAST 24 H", true), ("LAST 1 MIN", false)] {
         d.press("z");
         assert!(d.row_with(title).is_some(), "{title}");
-        assert_eq!(d.row_with("█─").is_some(), is_visible, "{title}");
+        let critical_row = d.row_with("▇").map(|(_, row)| String::from_iter(row));
+        assert_eq!(critical_row.map(|row| row.contains("m2")), is_visible.then_some(true), "{title}");
     }
 }
 
