@@ -81,7 +81,7 @@ tests:
           - exp_labels: {severity: warning, instance: b, cluster: prod, command: defrag}
             exp_annotations:
               summary: The defragmentation on b failed or was refused (exit code 3).
-              description: Read the log of etcdtop-defrag. `etcdtop defrag --dry-run` shows whether a check still refuses it.
+              description: Read the log of etcdtop-defrag. `etcdtop defrag --dry-run` shows whether a check still refuses it. Then run that job again.
 
   - name: a later success on another host does not hide a failed drill
     interval: 30m
