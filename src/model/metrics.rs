@@ -77,8 +77,8 @@ pub struct MetricsSample {
     /// Calls of clients by method. Methods without a call are missing.
     pub methods: Vec<(GrpcMethod, MethodStats)>,
     /// The calls of `KV/Range` that this etcdtop has made since its own start. The poller adds them.
-    #[serde(skip)]
-    pub own_reads: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub own_reads: Option<u64>,
     pub resident_memory: Option<Bytes>,
     /// `process_cpu_seconds_total`, in milliseconds.
     pub cpu_millis: Option<u64>,

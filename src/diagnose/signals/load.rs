@@ -133,7 +133,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         unit: Unit::PerSecond,
         source: "grpc_server_handled_total",
         measure: Rate(client_calls, ONE),
-        own_calls: |s, _| Some(s.own_reads),
+        own_calls: |s, _| Some(s.own_reads.unwrap_or(0)),
         meaning: "The calls that its clients have finished, without Status, MemberList, Alarm and the \
             reads of this etcdtop.",
         ..ROW
@@ -144,7 +144,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         unit: Unit::PerSecond,
         source: "grpc_server_handled_total",
         measure: Rate(calls, ONE),
-        own_calls: |s, method| (*method == range_method()).then_some(s.own_reads),
+        own_calls: |s, method| (*method == range_method()).then_some(s.own_reads.unwrap_or(0)),
         scope: Scope::Method,
         text: "{subject} {}",
         meaning: "The finished calls of one method. The Members screen shows the busiest method.",

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::model::units::time_between;
 use crate::model::{MemberId, MetricsSample};
@@ -20,7 +20,13 @@ pub const MAX_DATED_SPAN: Duration = Duration::from_secs(15 * 60);
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Scrape {
     pub at: Timestamp,
+    #[serde(deserialize_with = "without_own_reads")]
     pub sample: Arc<MetricsSample>,
+}
+
+/// A stored scrape can be from another etcdtop, which has counted its own reads.
+fn without_own_reads<'de, D: Deserializer<'de>>(stored: D) -> Result<Arc<MetricsSample>, D::Error> {
+    Ok(Arc::new(MetricsSample { own_reads: None, ..MetricsSample::deserialize(stored)? }))
 }
 
 /// The scrapes of the newest process of each member, the oldest first.
@@ -64,5 +70,19 @@ fn thin_out(scrapes: &mut Vec<Scrape>, now: Timestamp) {
         if time_between(before, after) <= max_span {
             scrapes.remove(i);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_scrape_has_no_reads_of_another_process() {
+        let sample = MetricsSample { own_reads: Some(7), keys: Some(3), ..MetricsSample::default() };
+        let json =
+            serde_json::to_string(&Scrape { at: Timestamp::UNIX_EPOCH, sample: sample.into() }).unwrap();
+        let stored: Scrape = serde_json::from_str(&json).unwrap();
+        assert_eq!((stored.sample.own_reads, stored.sample.keys), (None, Some(3)));
     }
 }

@@ -106,7 +106,7 @@ impl MetricsScraper {
                 result = Err(ScrapeError::OnlyGrpc);
             }
             if let Ok(sample) = &mut result {
-                sample.own_reads = sample.server_id.map_or(0, own_reads);
+                sample.own_reads = sample.server_id.map(own_reads);
             }
             if let Some(date) = date {
                 self.reports.send_report(self.reports.report(requested_at, ReportBody::Date(date))).await;

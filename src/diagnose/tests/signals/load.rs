@@ -79,7 +79,7 @@ fn own_polls_are_no_calls_but_a_client_in_a_loop_is() {
             let own = ["Cluster/MemberList", "Maintenance/Status"].map(|name| method(name, s * rate, 0));
             let others = [method("KV/Put", s, 0), method("KV/Range", s * 3, 0)];
             m2(view).methods = own.into_iter().chain(others).collect();
-            m2(view).own_reads = s * 3;
+            m2(view).own_reads = Some(s * 3);
         });
         let (view, history) = &cluster;
         let readings = read_signals(view, history);
