@@ -16,7 +16,7 @@ const START: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tools/staging/start");
 const ON: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tools/staging/on");
 const MEMBERS: usize = 3;
 
-/// About 40% of the db becomes reclaimable, which is no warning yet. The second burst stays, because the data in
+/// Almost half of the db becomes reclaimable, which is no warning yet. The second burst stays, because the data in
 /// use makes the stall. The API server would compact only after several minutes.
 const FRAGMENT_DB: &str = r#"
 burst 110
@@ -210,8 +210,9 @@ impl Tour {
         self.session.save_screenshot(directory, "plan")?;
         self.hold("Press D to plan a rolling defragmentation", 4);
         self.session.confirm(name)?;
+        self.record_until("etcdtop saves a snapshot first", 2, "is being defragmented")?;
         let caption = "One member at a time, the leader last";
-        self.record_until(caption, 1, "2 of 3")?;
+        self.record_until(caption, 1, " 2 ▸ ")?;
         self.record(caption, 1, 2);
         self.session.save_screenshot(directory, "defragmentation")?;
         self.record_until(caption, 1, "done in ")?;
@@ -227,7 +228,6 @@ pub fn save_tour(directory: &Path) -> Result<()> {
     ensure!(Path::new(&hosts.state_directory).join("has-cgroups").exists(), "the part tour needs cgroup v1");
     // A dashboard that sees the bursts would warn of the growth.
     hosts.run(1, FRAGMENT_DB)?;
-    hosts.run(1, "etcdtop snapshot save")?;
     hosts.run(2, MOVE_LEADER_HERE)?;
     let mut tour = Tour { session: hosts.open_dashboard(120, 40)?, animation: Animation::default() };
     tour.healthy(directory)?;
