@@ -118,12 +118,13 @@ async fn make_slow_requests(version: &str) {
     let cluster =
         TestCluster::start(options(version, &[&format!("--{prefix}warning-apply-duration=1ns")])).await;
     cluster.etcdctl(&["put", "/app/a", "1"]);
+    cluster.etcdctl(&["get", "--prefix", "--limit=500", "/app/"]);
     let host = JobHost::new(cluster.endpoints_text());
-    for command in [&["compact", "2", "--yes"][..], &["keys"], &["health"]] {
+    // etcd logs only the first 100 lines with one message in a second. `keys` makes most of them, so it is last.
+    for command in [&["compact", "2", "--yes"][..], &["health"], &["keys"]] {
         host.run(&[command, &["--command-timeout", "60s"]].concat()).await;
     }
     assert!(read_log(&cluster).contains("etcdtop/lock"));
-    cluster.etcdctl(&["get", "--prefix", "--limit=500", "/app/"]);
 
     let mut p = Pty::etcdtop(120, 200, &["--endpoints", &cluster.endpoints_text()]);
     p.wait("leader m1");
