@@ -21,7 +21,6 @@ const PHASE: Duration = Duration::from_millis(61);
 /// kubeadm, k3s and RKE2 also serve `/metrics` without TLS on this port.
 const USUAL_METRICS_URL: &str = "http://*:2381";
 
-/// Scrapes `/metrics` at its own interval while the member responds, and faster while it does not.
 /// The first scrape uses no timer, because even an expired one waits for the next millisecond.
 async fn wait_until_due(last: Option<Instant>, interval: Duration) {
     if let Some(last) = last {
@@ -29,6 +28,7 @@ async fn wait_until_due(last: Option<Instant>, interval: Duration) {
     }
 }
 
+/// Scrapes `/metrics` at its own interval while the member responds, and faster while it does not.
 pub(crate) struct MetricsScraper {
     pub(crate) dialer: Dialer,
     pub(crate) reports: ReportSender,
