@@ -41,6 +41,7 @@ use color_eyre::{Report, Result};
 use crate::config::{ConfigError, check_variables};
 use crate::model::text::shell_quoted;
 use crate::ops::plan::planner::PlanError;
+use crate::os::mounts;
 use crate::sandbox::SandboxError;
 use commands::inspect::{endpoint, health, status, upgrade_check};
 use commands::keys::{self, get};
@@ -55,6 +56,7 @@ pub fn run(cli: &Cli) -> Exit {
     output::activity_line::stop();
     logging::flush();
     output::flush();
+    mounts::stop_probe();
     exit
 }
 
@@ -110,6 +112,9 @@ fn run_command(cli: &Cli) -> Result<Exit> {
     }
     if !matches!(cli.command, None | Some(Command::Lab(_) | Command::Replay(_) | Command::Record(_))) {
         output::activity_line::start();
+    }
+    if let Some(Command::Snapshot { command }) = &cli.command {
+        command.wait_for_config(global)?;
     }
     let can_read_fleet = matches!(cli.command, None | Some(Command::Diagnose(_)));
     if global.all_contexts || can_read_fleet && fleet::is_implied(global) {

@@ -25,19 +25,20 @@ pub use contents::largest_part::{DbPart, estimate_largest_parts};
 pub use contents::members::{members_in_raft_snapshot, stored_members};
 pub use contents::page_map::PageMapSlot;
 pub use contents::rescue::rescue_key;
-pub use directory::data_drop::DataDrop;
+pub use directory::comparison::{NewSnapshot, SnapshotOrigin};
+pub use directory::data_loss::DataLoss;
 pub use directory::hold::{HeldSnapshot, Hold};
 pub use directory::identity::{is_of_cluster, mark_other_clusters, mark_shared_ids};
 pub use directory::listing::{
-    DirectoryListing, FileStamp, SavedSnapshot, held_before, held_keys, last_drill, list, newest,
-    read_snapshot, regular_files,
+    DirectoryListing, FileStamp, SavedSnapshot, held_before, last_drill, list, newest, read_snapshot,
+    regular_files,
 };
 pub use directory::metadata::{
     MetadataMember, SnapshotMetadata, Verification, check_trailer_and_metadata, cluster_in_name,
     verify_and_store,
 };
 pub use directory::partial_file::{MIN_PARTIAL_FILE_AGE, remove_partial_file};
-pub use directory::placement::{NewSnapshot, OldFile, Placement, SnapshotOrigin};
+pub use directory::placement::{HoldPolicy, OldFile, Placement};
 pub use directory::replace::{PlacementReport, rename_part};
 pub use directory::retention::{PruneDecision, PruneResult, RetentionPolicy, apply_retention, prune};
 pub use free_space::{

@@ -215,6 +215,21 @@ pub(crate) fn contexts() -> Vec<ContextRow> {
     ]
 }
 
+/// The hold of a snapshot of the healthy cluster, which had 20 keys.
+pub(crate) fn hold() -> crate::snapshot::Hold {
+    let cluster_id = healthy(3).cluster_id;
+    crate::snapshot::Hold {
+        sha256: String::new(),
+        size: Bytes(0),
+        cluster_id,
+        cluster_name: cluster_id.unwrap().short_name(),
+        loss_number: 1,
+        loss: crate::snapshot::DataLoss::Keys { before: 20, after: 0 },
+        revision: Revision(21),
+        keys_without_lease: Some(20),
+    }
+}
+
 /// A directory with two snapshots of the healthy cluster, one of another cluster, one without a metadata
 /// file, and an incomplete one.
 pub(crate) fn listing() -> DirectoryListing {
@@ -227,7 +242,7 @@ pub(crate) fn listing() -> DirectoryListing {
             last_drill_at: None,
             is_after_change: false,
             keys_without_lease: None,
-            drop_count: 0,
+            loss_count: 0,
             size: Bytes(294_912_000),
             cluster_id: Some(ClusterId(cluster)),
             cluster_name: None,

@@ -43,7 +43,7 @@ groups:
           summary: The newest snapshot of {{ $labels.cluster }} is damaged or was not verified.
           description: Run `etcdtop snapshot list` on {{ $labels.instance }} to see why. Then run the job etcdtop-snapshot again.
 
-      # Only one save fails after a drop. This alert stays until the next save after the removal of the held file.
+      # Only one save fails after a data loss. This alert stays until the next save after the removal of the held file.
       - alert: EtcdSnapshotHeld
         expr: max by (cluster, instance) (etcdtop_snapshot_held_files) > 0
         for: 15m

@@ -4,18 +4,15 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::model::Revision;
+use crate::model::host::repair::DataCopy;
 use crate::model::keys::revisions::format_revision;
+use crate::model::text::quoted_path;
 use crate::model::units::{age, thousands, time_between};
 
 /// The place, the keys, the age and the state share these columns, so that the table fits into a dialog at 80 columns.
 /// A longer place gets a line of its own.
 const TEXT_WIDTH: usize = 59;
 const MIN_PLACE_WIDTH: usize = 16;
-
-/// The state of the last snapshot before a drop.
-pub const HELD: &str = "held: later copies lack data";
-/// The state of a copy that lacks nine tenths of the keys of a held snapshot.
-pub const EMPTIED: &str = "emptied: most keys are gone";
 
 /// A copy of the data, or a place that may have one. Safe to print.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -37,11 +34,29 @@ impl CopyRow {
         Self { place: place.into(), revision, state: state.into(), ..Self::default() }
     }
 
+    /// Returns the row of a file that is not damaged.
+    pub fn from_file(copy: &DataCopy, now: Timestamp) -> Self {
+        let row = Self::new(quoted_path(&copy.path), Some(copy.revision), file_state(copy));
+        Self { keys: copy.keys_without_lease, ..row.written_at(Some(copy.written_at), now) }
+    }
+
     /// Sets the age, if the time is known.
     #[must_use]
     pub fn written_at(self, at: Option<Timestamp>, now: Timestamp) -> Self {
         Self { age_seconds: at.map(|at| time_between(at, now).as_secs()), ..self }
     }
+}
+
+fn file_state(copy: &DataCopy) -> String {
+    if !copy.is_current {
+        let doubt =
+            if copy.has_same_id { "same id, maybe another cluster" } else { "not matched to this cluster" };
+        return if copy.is_held { format!("held; {doubt}") } else { doubt.into() };
+    }
+    if copy.is_held {
+        return "held: later copies lack data".into();
+    }
+    if copy.is_verified { "valid".into() } else { "not verified".into() }
 }
 
 /// Returns the lines of the table, or none without rows.

@@ -229,6 +229,8 @@ impl From<&FixedStep> for Instruction {
 pub struct NextStep {
     steps: Vec<Instruction>,
     copies: Vec<CopyRow>,
+    /// Whether the steps have several choices, of which etcdtop prefers none.
+    has_open_choice: bool,
 }
 
 impl NextStep {
@@ -236,7 +238,7 @@ impl NextStep {
     pub fn new(text: impl Into<Sentence>, means: Means) -> Self {
         Self {
             steps: vec![Instruction { host: None, text: text.into(), means, is_about_log: false }],
-            copies: Vec::new(),
+            ..Self::default()
         }
     }
 
@@ -328,6 +330,7 @@ impl NextStep {
     pub fn then(mut self, later: impl Into<Self>) -> Self {
         let later = later.into();
         self.steps.extend(later.steps);
+        self.has_open_choice |= later.has_open_choice;
         if self.copies.is_empty() {
             self.copies = later.copies;
         }
@@ -404,6 +407,17 @@ impl NextStep {
         self
     }
 
+    /// Adds choices with the labels A, B and so on. etcdtop prefers none of them.
+    #[must_use]
+    pub(crate) fn then_one_of(mut self, choices: Vec<Self>) -> Self {
+        let letters = ('A'..='Z').cycle();
+        for (position, (letter, choice)) in letters.zip(choices).enumerate() {
+            let label = letter.to_string().repeat(position / 26 + 1);
+            self = self.then(choice.with_label(&label));
+        }
+        Self { has_open_choice: true, ..self }
+    }
+
     /// Says which members the steps are for, where they stand among other steps.
     #[must_use]
     pub(crate) fn for_members(mut self, names: &Sentence) -> Self {
@@ -445,7 +459,11 @@ impl NextStep {
     }
 
     /// Returns the last command of etcdtop or etcdctl. The steps before it prepare for it.
+    /// Returns `None` if only the operator can choose between several commands.
     pub fn command(&self, flags: &ConnectionFlags) -> Option<String> {
+        if self.has_open_choice {
+            return None;
+        }
         let own = self.steps.iter().filter(|step| !matches!(step.means, Means::Shell(_) | Means::Link(_)));
         own.rev().find_map(|step| step.command(flags))
     }
@@ -482,7 +500,7 @@ impl fmt::Display for NextStep {
 
 impl From<&[FixedStep]> for NextStep {
     fn from(steps: &[FixedStep]) -> Self {
-        Self { steps: steps.iter().map(Instruction::from).collect(), copies: Vec::new() }
+        Self { steps: steps.iter().map(Instruction::from).collect(), ..Self::default() }
     }
 }
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 use color_eyre::Result;
 use jiff::Timestamp;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use self::prepare::ConfirmedRun;
 use self::progress::ProgressPrinter;
@@ -54,7 +54,8 @@ pub fn run(
     let args = &command.args.run;
     args.start_output();
     warn(settings);
-    let run = run_async(async { Box::pin(run_plan(settings, command, request, Signals::listen()?)).await })?;
+    let deadline = deadline_after(args.timeout);
+    let run = run_async(Box::pin(run_plan(settings, command, request, deadline)))?;
     run.print(output_format(settings));
     run.print_last_line();
     if let Some(file) = &args.metrics_file {
@@ -63,16 +64,16 @@ pub fn run(
     Ok(run.exit)
 }
 
-/// Plans the request, asks for confirmation, and runs the plan. `signals` listen from the start: the first
-/// process of a container does not get signals that nothing listens for.
+/// Plans the request, asks for confirmation, and runs the plan.
 pub async fn run_plan(
     settings: &Settings,
     command: &PlanCommand<'_>,
     request: impl FnOnce(&ClusterEvidence) -> Result<PlanRequest>,
-    mut signals: Signals,
+    deadline: Option<Deadline>,
 ) -> Result<CommandRun> {
+    // The first process of a container does not get signals that nothing listens for.
+    let mut signals = Signals::listen()?;
     let mut run = CommandRun::new(command.name, settings);
-    let deadline = deadline_after(command.args.run.timeout);
     let mut prepared = prepare_run(settings, command, request, &mut run, &mut signals, deadline).await;
     // The jobs of several hosts start in the same second. A new plan sees the lock, and waits for its holder.
     for _ in 0..MAX_LOCK_RACES {
@@ -145,7 +146,7 @@ async fn run_operation(
     mut signals: Signals,
 ) {
     let operation = Operation::new(prepared.confirmed.plan().clone(), Timestamp::now());
-    let total_timeout = deadline.map(|deadline| deadline.at.saturating_duration_since(Instant::now()));
+    let total_timeout = deadline.map(Deadline::time_left);
     let mut running = launch(prepared, EngineTimeouts { total_timeout, ..EngineTimeouts::default() });
     let mut printer = ProgressPrinter::new(operation, settings);
     let outcome = if printer.print_events(&mut signals, &mut running, deadline).await {

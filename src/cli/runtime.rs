@@ -9,6 +9,8 @@ use crate::os::signals::{Signal, Signals, stop_job};
 
 /// Timeout for a directory that is only needed for a warning. A network disk may hang.
 pub const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for a path that a save or a copy needs. An automount or a disk that spins up can take long.
+pub const NEEDED_PATH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs a command. Its own code runs on the calling thread and all tasks on two others, so that drawing, the
 /// journal and polling do not wait for each other.
@@ -50,6 +52,12 @@ pub async fn wait_for_end_without_suspend(signals: &mut Signals) -> u8 {
 pub struct Deadline {
     pub at: Instant,
     pub timeout: Duration,
+}
+
+impl Deadline {
+    pub fn time_left(self) -> Duration {
+        self.at.saturating_duration_since(Instant::now())
+    }
 }
 
 pub fn deadline_after(timeout: Option<Duration>) -> Option<Deadline> {

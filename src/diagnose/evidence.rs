@@ -10,9 +10,9 @@ use serde::Serialize;
 use super::finding::{Finding, MemberKey};
 use super::readings::Reading;
 use super::signals::Signal;
-use crate::advice::copy_table::CopyRow;
 use crate::diagnose::history::ClusterHistory;
 use crate::model::cluster::hashes::HashCheck;
+use crate::model::host::repair::DataCopy;
 use crate::model::keys::{KeySizes, SizeEstimate, WriteReport};
 use crate::model::units::time_between;
 use crate::model::{
@@ -46,10 +46,10 @@ pub struct Sources<'a> {
     pub backup: LatestSnapshot,
     /// The file of that snapshot.
     pub backup_file: Option<&'a Path>,
-    /// That file and a newer one, if the newer one is emptied.
-    pub backup_copies: &'a [CopyRow],
     /// The revision of that snapshot, if it was verified.
     pub backup_revision: Option<Revision>,
+    /// The snapshots that can restore a cluster that has lost its data, the newest first.
+    pub restore_candidates: &'a [DataCopy],
     /// The last hash check, if there was one.
     pub hashes: Option<&'a HashCheck>,
     pub key_sizes: Option<&'a KeySizes>,

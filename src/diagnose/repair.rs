@@ -18,7 +18,7 @@ mod split;
 #[cfg(test)]
 mod tests;
 
-pub(super) use advice::{REMOVE_FORCE_FLAG, advise_revert, describe_cause};
+pub(super) use advice::{REMOVE_FORCE_FLAG, advise_revert, describe_cause, needs_choice_before_start};
 pub use advice::{advise, advise_on_two_clusters, alternatives};
 pub use choice::{Repair, RepairChoice, choose_repair};
 pub(super) use copies::diagnose_on;

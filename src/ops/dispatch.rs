@@ -215,8 +215,13 @@ pub(super) async fn send(call: &CallContext<'_>, action: &StepAction) -> Result<
         StepAction::Defragment { .. } => connection.defragment(permit, *timeout).await?,
         StepAction::MoveLeader { to, .. } => connection.move_leader(permit, *to).await?,
         StepAction::Disarm { member, alarm, .. } => return disarm::send(call, *member, *alarm).await,
-        StepAction::Snapshot { member, file, verify, numbered } => {
-            let options = SaveOptions { file: file.clone(), numbered: *numbered, verify: *verify };
+        StepAction::Snapshot { member, file, verify, numbered, hold_policy } => {
+            let options = SaveOptions {
+                file: file.clone(),
+                numbered: *numbered,
+                verify: *verify,
+                hold_policy: *hold_policy,
+            };
             return snapshot::save::send(call, *member, options).await;
         }
         StepAction::HashCheck => return hash_check::send(call).await,

@@ -119,10 +119,10 @@ pub struct StepStats {
     /// A snapshot was saved to this file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<PathBuf>,
-    /// The snapshot has shown a drop.
+    /// The snapshot has shown a data loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held: Option<Box<HeldSnapshot>>,
-    /// The directory had no snapshot of the cluster, so it could not show a drop.
+    /// The directory had no snapshot of the cluster, so it could not show a data loss.
     #[serde(skip)]
     pub is_first_snapshot: bool,
     /// What had filled the db, according to the snapshot of a recovery.

@@ -23,6 +23,7 @@ use super::operations::snapshot::VerifyLevel;
 use super::plan::run_options::Permille;
 use crate::glossary::{GLOSSARY, StepExplanation};
 use crate::model::{AlarmKind, MemberId, Revision};
+use crate::snapshot::HoldPolicy;
 
 /// What the user has asked for.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -109,6 +110,8 @@ pub enum StepAction {
         /// Whether the revision is added to the name: `x.db` becomes `x-rev1285023.db`.
         numbered: bool,
         verify: VerifyLevel,
+        #[serde(default, skip_serializing_if = "HoldPolicy::is_default")]
+        hold_policy: HoldPolicy,
     },
     /// `Maintenance.HashKV`, one voter at a time.
     HashCheck,

@@ -2,12 +2,14 @@
 //!
 //! Call [`check`] before you use a path that the user has not named. It lets a child process try the path first.
 //! A thread cannot do that: if it waits for FUSE or for a lost disk, the kernel does not let its process exit.
+//! Call [`wait`] instead for a path that a job cannot do without.
 
 #![allow(clippy::disallowed_methods)] // the checked replacements use this module
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ffi::{OsStr, OsString};
 use std::io::{self, BufRead, BufReader, ErrorKind, Write};
+use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -29,6 +31,8 @@ pub(super) const MAX_LINKS: u32 = 40;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A slow start of the child process says nothing about a mount.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the end of the program waits for a probe that runs, and then for the exit of the child process.
+const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 /// One search asks for thousands of paths, so the results are kept this long.
 const MAX_RESULT_AGE: Duration = Duration::from_secs(5);
 /// The probe reads files up to this size, in bytes. A cache can answer `stat` while reads hang.
@@ -38,7 +42,7 @@ const KERNEL_TYPES: [&str; 7] = ["proc", "sysfs", "cgroup", "cgroup2", "tmpfs", 
 static CHECKER: LazyLock<Mutex<MountChecker>> = LazyLock::new(Mutex::default);
 /// Has its own lock, so that a screen can read it during a probe.
 static HUNG_MOUNTS: Mutex<Vec<HungMount>> = Mutex::new(Vec::new());
-/// A warning stays here also if its mount responds again.
+/// A warning stays here also if its mount responds again, unless [`wait`] has waited for that.
 static WARNINGS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// A mount that has not answered a probe yet.
@@ -50,6 +54,18 @@ pub struct HungMount {
     device: String,
     /// The path for which the probe waits.
     probed: PathBuf,
+    probed_at: Instant,
+}
+
+impl HungMount {
+    /// Returns the path for which the probe waits.
+    pub fn probed_path(&self) -> &Path {
+        &self.probed
+    }
+
+    fn warning(&self) -> String {
+        format!("{self}, so etcdtop has skipped its files. Repair it, or unmount it")
+    }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -63,7 +79,33 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// The error is `TimedOut`, and names the mount.
 pub fn check(path: &Path) -> io::Result<()> {
     let Ok(path) = std::path::absolute(path) else { return Ok(()) };
-    lock(&CHECKER).walk(&path).map_err(|hung| io::Error::new(ErrorKind::TimedOut, hung))
+    lock(&CHECKER).walk(&path, PROBE_TIMEOUT).map_err(|hung| io::Error::new(ErrorKind::TimedOut, hung))
+}
+
+/// Like [`check`], but waits up to `limit` for each answer, also for a mount that [`check`] has given up.
+/// After a success, these mounts are not probed again, so a slow one stays usable.
+pub fn wait(path: &Path, limit: Duration) -> io::Result<()> {
+    let Ok(path) = std::path::absolute(path) else { return Ok(()) };
+    let limit = limit.max(PROBE_TIMEOUT);
+    lock(&CHECKER).wait(&path, limit).map_err(|hung| io::Error::new(ErrorKind::TimedOut, hung))
+}
+
+/// Ends the child process, and waits for it unless it hangs. In a container, process 1 may reap no orphan.
+/// Call it last: each later check blocks for ever.
+pub fn stop_probe() {
+    let start = Instant::now();
+    while start.elapsed() < STOP_TIMEOUT {
+        let Ok(mut checker) = CHECKER.try_lock() else {
+            thread::sleep(Duration::from_millis(1));
+            continue;
+        };
+        if let Some(probe) = checker.probe.take() {
+            probe.stop();
+        }
+        // Another thread must neither start a new child process, nor enter a mount without a probe.
+        mem::forget(checker);
+        return;
+    }
 }
 
 /// Like [`check`], without the reason.
@@ -112,12 +154,24 @@ struct MountChecker {
     devices: HashMap<OsString, Option<String>>,
     /// No key has a link before its last name.
     entries: HashMap<OsString, PathEntry>,
+    /// The devices on the way to the paths for which [`wait`] has succeeded.
+    needed_devices: HashSet<String>,
     probe: Option<ProbeProcess>,
 }
 
 impl MountChecker {
+    fn wait(&mut self, path: &Path, limit: Duration) -> Result<(), HungMount> {
+        self.refresh();
+        self.walk(path, limit)?;
+        // After the refresh, the entries are the parts of this path.
+        let devices = self.entries.keys().filter_map(|part| self.mount_of(part.as_ref()));
+        let devices: Vec<_> = devices.map(|(_, device)| device.to_owned()).collect();
+        self.needed_devices.extend(devices);
+        Ok(())
+    }
+
     /// Follows the links itself, because the kernel would follow them into any mount.
-    fn walk(&mut self, path: &Path) -> Result<(), HungMount> {
+    fn walk(&mut self, path: &Path, limit: Duration) -> Result<(), HungMount> {
         if self.read_at.is_none_or(|at| at.elapsed() > MAX_RESULT_AGE) {
             self.refresh();
         }
@@ -130,7 +184,7 @@ impl MountChecker {
                 continue;
             }
             current.push(name);
-            match self.entry(&current)? {
+            match self.entry(&current, limit)? {
                 PathEntry::Other => {}
                 PathEntry::Link(target) if link_count < MAX_LINKS => {
                     link_count += 1;
@@ -166,13 +220,25 @@ impl MountChecker {
         self.read_at = Some(Instant::now());
     }
 
-    fn entry(&mut self, path: &Path) -> Result<PathEntry, HungMount> {
+    /// Returns the mount point and the device of a path, or `None` if it needs no probe.
+    fn mount_of<'a>(&self, path: &'a Path) -> Option<(&'a Path, &str)> {
+        let point = path.ancestors().find(|point| self.devices.contains_key(point.as_os_str()))?;
+        let device = self.devices.get(point.as_os_str())?.as_ref()?;
+        if self.needed_devices.contains(device) { None } else { Some((point, device)) }
+    }
+
+    fn entry(&mut self, path: &Path, limit: Duration) -> Result<PathEntry, HungMount> {
         if let Some(entry) = self.entries.get(path.as_os_str()) {
             return Ok(entry.clone());
         }
-        let mount = path.ancestors().find_map(|point| Some((point, self.devices.get(point.as_os_str())?)));
-        if let Some((point, Some(device))) = mount {
-            self.probe_mount(HungMount { point: point.into(), device: device.clone(), probed: path.into() })?;
+        if let Some((point, device)) = self.mount_of(path) {
+            let suspect = HungMount {
+                point: point.into(),
+                device: device.into(),
+                probed: path.into(),
+                probed_at: Instant::now(),
+            };
+            self.probe_mount(suspect, limit)?;
         }
         let entry = match path.read_link() {
             Ok(target) => PathEntry::Link(target),
@@ -184,14 +250,20 @@ impl MountChecker {
     }
 
     /// Returns `suspect` if it hangs. Without a child process, each mount counts as responding.
-    fn probe_mount(&mut self, suspect: HungMount) -> Result<(), HungMount> {
-        if lock(&HUNG_MOUNTS).iter().any(|hung| hung.device == suspect.device) {
-            return Err(suspect);
+    fn probe_mount(&mut self, suspect: HungMount, limit: Duration) -> Result<(), HungMount> {
+        if let Some(earlier) = hung_mounts().into_iter().find(|hung| hung.device == suspect.device) {
+            let time_left = limit.saturating_sub(earlier.probed_at.elapsed());
+            let Some(probe) = &mut self.probe else { return Err(suspect) };
+            if time_left.is_zero() || probe.wait_for_reply(&earlier.probed, time_left).is_err() {
+                return Err(suspect);
+            }
+            lock(&HUNG_MOUNTS).retain(|hung| hung.device != suspect.device);
+            lock(&WARNINGS).remove(&earlier.warning());
         }
         if self.probe.is_none() {
             self.probe = ProbeProcess::start();
         }
-        match self.probe.as_mut().map(|probe| probe.ask(&suspect.probed, PROBE_TIMEOUT)) {
+        match self.probe.as_mut().map(|probe| probe.ask(&suspect.probed, limit)) {
             Some(Ok(())) | None => Ok(()),
             Some(Err(RecvTimeoutError::Disconnected)) => {
                 self.probe = None;
@@ -200,9 +272,7 @@ impl MountChecker {
             }
             Some(Err(RecvTimeoutError::Timeout)) => {
                 lock(&HUNG_MOUNTS).push(suspect.clone());
-                let warning =
-                    format!("{suspect}, so etcdtop has skipped its files. Repair it, or unmount it");
-                lock(&WARNINGS).insert(warning);
+                lock(&WARNINGS).insert(suspect.warning());
                 self.forget_entries();
                 Err(suspect)
             }
@@ -228,7 +298,9 @@ impl ProbeProcess {
         let (sender, replies) = mpsc::channel();
         let forward = move || {
             let _ = read_paths(BufReader::new(output)).try_for_each(|path| sender.send(path));
-            child.wait()
+            let _ = child.wait();
+            // This tells `stop` that the child process is gone.
+            drop(sender);
         };
         thread::Builder::new().name("mount probe".into()).spawn(forward).ok()?;
         let mut probe = Self { requests, replies, late_replies: Vec::new() };
@@ -242,6 +314,10 @@ impl ProbeProcess {
             return Ok(());
         }
         write_path(&mut self.requests, path).map_err(|_| RecvTimeoutError::Disconnected)?;
+        self.wait_for_reply(path, limit)
+    }
+
+    fn wait_for_reply(&mut self, path: &Path, limit: Duration) -> Result<(), RecvTimeoutError> {
         loop {
             let reply = self.replies.recv_timeout(limit)?;
             if reply == path {
@@ -254,16 +330,36 @@ impl ProbeProcess {
     fn take_late_replies(&mut self) -> Vec<PathBuf> {
         self.late_replies.drain(..).chain(self.replies.try_iter()).collect()
     }
+
+    /// The child process exits at the end of its input. The kernel keeps it while it waits for FUSE.
+    fn stop(self) {
+        drop(self.requests);
+        while self.replies.recv_timeout(STOP_TIMEOUT).is_ok() {}
+    }
 }
 
 /// Tries each path on standard input in a thread of its own, and then writes it to standard output.
 /// Each path ends with a zero byte.
 pub fn probe_main() {
+    close_inherited_files();
     for path in read_paths(io::stdin().lock()) {
         thread::spawn(move || {
             let _ = try_path(&path);
             write_path(&mut io::stdout().lock(), &path)
         });
+    }
+}
+
+/// On a hung mount this process outlasts etcdtop. With the descriptor of `flock`, it would block later jobs.
+fn close_inherited_files() {
+    let entries = fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
+    let descriptors: Vec<RawFd> =
+        entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
+    for descriptor in descriptors {
+        if descriptor > io::stderr().as_raw_fd() {
+            // The descriptor of the listing is closed already.
+            let _ = nix::unistd::close(descriptor);
+        }
     }
 }
 

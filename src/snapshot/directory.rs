@@ -1,6 +1,7 @@
 //! The snapshot directory: metadata files, the cluster of each snapshot, holds and retention.
 
-pub(super) mod data_drop;
+pub(super) mod comparison;
+pub(super) mod data_loss;
 pub(super) mod hold;
 pub(super) mod identity;
 pub(super) mod listing;

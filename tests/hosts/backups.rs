@@ -92,7 +92,7 @@ fn cron_jobs_work_on_a_volume_that_changes_the_owner() {
 }
 
 #[test]
-fn snapshot_of_a_member_with_a_lag_is_no_drop() {
+fn snapshot_of_a_member_with_a_lag_is_no_data_loss() {
     let cluster = EtcdHosts::start();
     let [m1, _, m3] = &cluster.hosts;
     m3.run(&etcdctl(m3, "put key old"));
@@ -129,4 +129,34 @@ fn advice_for_a_restore_shows_the_held_snapshot() {
     // The only newer snapshot is now the empty one.
     m1.try_run("rm /var/backups/later-*; etcdtop diagnose --for 0s")
         .expect_text("restore /var/backups/good.db");
+}
+
+#[test]
+fn save_with_a_timeout_waits_for_the_first_member() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    m1.run("systemctl stop etcd");
+    let at_once = m1.try_run("etcdtop snapshot save /root/a.db").expect_code(4);
+    assert!(!at_once.err.contains("waiting"), "{at_once}");
+    m1.try_run("etcdtop snapshot save /root/a.db --timeout=3s").expect_code(4);
+
+    // Without its settings, only the process of etcd shows its URL and its certificates.
+    m1.run("mv /etc/default/etcd /root/settings");
+    for (name, target) in [("file", "/root/a.db"), ("pipe", "- >/root/b.db"), ("stopped", "/root/c.db")] {
+        m1.run(&format!(
+            "(etcdtop snapshot save --timeout=1h {target} 2>{name}.log & echo $! >{name}.pid
+              code=0; wait $! || code=$?; echo $code >{name}.code) >/dev/null 2>&1 &"
+        ));
+        wait_for("the wait", || m1.find_in_file(&format!("{name}.log"), "waiting for up to 5 min"));
+    }
+    let exit_code = |name: &str| wait_for(name, || m1.try_run(&format!("grep . {name}.code")).into_result());
+    m1.run("kill $(cat stopped.pid)");
+    assert_eq!(exit_code("stopped"), "143");
+    m1.run("mv /root/settings /etc/default/etcd; systemctl start etcd");
+    assert_eq!(["file", "pipe"].map(exit_code), ["0", "0"], "{}", m1.run("cat *.log"));
+    m1.run("etcdtop snapshot verify /root/a.db; etcdtop snapshot verify /root/b.db");
+
+    // No wait helps with a wrong certificate.
+    let save = etcdctl(m1, "snapshot save /root/d.db --timeout=1h").replace("etcdctl", "etcdtop");
+    m1.try_run(&save.replace("ca.crt", "peer.crt")).expect_code(4);
 }

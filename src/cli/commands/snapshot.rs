@@ -13,13 +13,14 @@ pub mod restore;
 mod save;
 mod stdout;
 mod verify;
+mod waiting;
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueHint};
 use color_eyre::Result;
 
-use crate::cli::connect::{output_format, settings, settings_without_cluster};
+use crate::cli::connect::{output_format, settings_without_cluster};
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
 use crate::os::require_linux;
@@ -69,6 +70,17 @@ pub enum SnapshotCommand {
     },
 }
 
+impl SnapshotCommand {
+    /// Lets a save or a copy wait for a config file on a slow mount.
+    pub fn wait_for_config(&self, global: &GlobalArgs) -> Result<()> {
+        match self {
+            Self::Save(args) => waiting::wait_for_config(global, args.run.timeout),
+            Self::Copy(args) => waiting::wait_for_config(global, args.timeout),
+            _ => Ok(()),
+        }
+    }
+}
+
 #[derive(Args, Debug)]
 pub struct SnapshotFile {
     /// A snapshot, also as .zip, .gz or .zst, or a member's member/snap/db
@@ -78,13 +90,13 @@ pub struct SnapshotFile {
 
 pub fn run(global: &GlobalArgs, command: &SnapshotCommand) -> Result<Exit> {
     let settings = match command {
-        SnapshotCommand::Save(_) => settings(global)?,
+        SnapshotCommand::Save(args) => waiting::settings_for_save(global, args.run.timeout)?,
         _ => settings_without_cluster(global)?,
     };
     let format = output_format(&settings);
     match command {
         SnapshotCommand::Save(args) if args.path.as_deref().is_some_and(|path| path.as_os_str() == "-") => {
-            let exit = stdout::run(&settings, args)?;
+            let exit = stdout::run(global, &settings, args)?;
             if let (Some(file), false) = (&args.run.metrics_file, args.run.dry_run) {
                 crate::cli::headless::metrics::write_result(
                     file,
@@ -95,7 +107,7 @@ pub fn run(global: &GlobalArgs, command: &SnapshotCommand) -> Result<Exit> {
             }
             Ok(exit)
         }
-        SnapshotCommand::Save(args) => save::run(&settings, args),
+        SnapshotCommand::Save(args) => save::run(global, &settings, args),
         SnapshotCommand::List { directory } => directory::run_list(&settings, directory.as_deref()),
         SnapshotCommand::Diff(args) => diff::run(args, format),
         SnapshotCommand::Prune(args) => directory::run_prune(&settings, args),

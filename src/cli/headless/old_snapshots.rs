@@ -7,7 +7,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::cli::output::{indented, report_removal};
-use crate::cli::runtime::DIRECTORY_TIMEOUT;
+use crate::cli::runtime::NEEDED_PATH_TIMEOUT;
 use crate::config::Settings;
 use crate::model::text::printable;
 use crate::model::{Bytes, ClusterEvidence};
@@ -26,7 +26,7 @@ pub(super) struct OldSnapshots {
     partial_files: Vec<PathBuf>,
     /// Why files stay although the policy does not keep them.
     problems: Vec<String>,
-    /// Two clusters save in turn. The save itself fails then, because it shows a drop.
+    /// Two clusters save in turn. The save itself fails then, because it shows a data loss.
     shared_ids: Vec<String>,
     /// Whether the user set a `--keep` flag.
     is_requested: bool,
@@ -50,7 +50,8 @@ impl OldSnapshots {
             return Self { problems: vec![problem], ..none };
         }
         let path = directory.to_owned();
-        let listing = timeout(DIRECTORY_TIMEOUT, async { spawn_blocking(move || list(&path)).await? }).await;
+        let listing =
+            timeout(NEEDED_PATH_TIMEOUT, async { spawn_blocking(move || list(&path)).await? }).await;
         let DirectoryListing { mut snapshots, mut partial_files } = match listing {
             Ok(Ok(listing)) => listing,
             Ok(Err(e)) if e.kind() == std::io::ErrorKind::NotFound => return none,

@@ -18,7 +18,7 @@ use super::other_job::{self, read_history};
 use super::report::print_plan_jsonl;
 use super::text::{print_note, print_warnings};
 use crate::cli::connect::{PolledCluster, access, describe_change, is_reachable, output_format};
-use crate::cli::runtime::DIRECTORY_TIMEOUT;
+use crate::cli::runtime::{DIRECTORY_TIMEOUT, NEEDED_PATH_TIMEOUT};
 use crate::config::{Settings, journal_directory, snapshot_dir};
 use crate::dashboard::keymap;
 use crate::dashboard::state::ActionId;
@@ -290,7 +290,7 @@ async fn plan(
         let directory = request.snapshot_directory()?.to_owned();
         let timed_out = snapshot::DirectoryError::Timeout(directory.clone());
         let checking = spawn_blocking(move || snapshot_space(&directory));
-        timeout(DIRECTORY_TIMEOUT, checking).await.map_or(Some(Err(timed_out)), Result::ok)
+        timeout(NEEDED_PATH_TIMEOUT, checking).await.map_or(Some(Err(timed_out)), Result::ok)
     };
     let lock = async {
         if request.properties().needs_lock {

@@ -297,7 +297,13 @@ mod tests {
         assert!(!cancels_step(terminate, Some(&operation)), "a member is being defragmented");
         let member = operation.steps[0].0.action.member().unwrap();
         let (file, numbered, verify) = ("/x.db".into(), false, VerifyLevel::Full);
-        let action = StepAction::Snapshot { member, file, numbered, verify };
+        let action = StepAction::Snapshot {
+            member,
+            file,
+            numbered,
+            verify,
+            hold_policy: crate::snapshot::HoldPolicy::Hold,
+        };
         operation.steps[0].0 = Step { action, ..operation.steps[0].0.clone() };
         assert!(cancels_step(terminate, Some(&operation)));
         assert!(!cancels_step(hangup, Some(&operation)), "a closed terminal can send it several times");

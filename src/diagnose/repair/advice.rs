@@ -6,8 +6,8 @@ use itertools::Itertools;
 
 use super::choice::{Repair, RepairChoice, RepairSource, best_source};
 use super::copies::{
-    copy_first, diagnose_again, diagnose_members, diagnose_on, labels, list_copies, search_files,
-    search_members,
+    copy_first, describe_file, diagnose_again, diagnose_members, diagnose_on, labels, list_copies,
+    search_files, search_members,
 };
 use super::members::stop_etcd_step;
 use super::sides::{Side, may_have_removed, running_peers, started_members};
@@ -192,6 +192,7 @@ fn steps_of(evidence: &RepairEvidence, repair: &Repair, loss: &str) -> NextStep 
             let loss = if loss.is_empty() { "" } else { ", which loses the writes since the change" };
             stop.then(advise_put_back(installation, unused, loss)).then(diagnose_again())
         }
+        Repair::Start if needs_choice_before_start(evidence) => advise_start_or_restore(evidence),
         Repair::Start if evidence.fallen_revision().is_some() => search_files(evidence, own.data.revision())
             .then(start.after("continue only if you keep the present data"))
             .with_copies(list_copies(evidence)),
@@ -359,10 +360,35 @@ fn initial_cluster(own: &OwnMember, members: &[MemberRecord]) -> String {
     entries.sorted().join(",")
 }
 
-pub(super) fn advise_new_cluster(evidence: &RepairEvidence, source: &RepairSource) -> NextStep {
-    let kept = source.revision();
-    let mut next = search_files(evidence, kept).then(search_members(evidence));
-    if matches!(source, RepairSource::File(_) | RepairSource::Unknown) {
+/// Returns whether the only member can start, and a file may have data that its db lacks.
+pub fn needs_choice_before_start(evidence: &RepairEvidence) -> bool {
+    evidence.is_alone() && !evidence.own.is_running && !evidence.alternatives_to_own_db().is_empty()
+}
+
+fn advise_start_or_restore(evidence: &RepairEvidence) -> NextStep {
+    let files = evidence.alternatives_to_own_db();
+    let newest = files.iter().map(|copy| copy.revision).max().max(evidence.own.data.revision());
+    let mut choices = vec![advise_start(&evidence.own)];
+    for copy in files {
+        let source = RepairSource::File(copy.clone());
+        let mut restore = choice_of(evidence, &source);
+        if evidence.own.setup.installation.manual(Restore).is_none() {
+            restore = restore.after(stop_steps(evidence, &source));
+        }
+        choices.push(restore);
+    }
+    search_files(evidence, newest)
+        .then("choose only one: A keeps the present data, and a restore loses all writes that its file lacks")
+        .then_one_of(choices)
+        .with_copies(list_copies(evidence))
+}
+
+/// `best` loses the fewest writes. If other data fits too, the steps have a choice for each.
+pub(super) fn advise_new_cluster(evidence: &RepairEvidence, best: &RepairSource) -> NextStep {
+    let sources = list_sources(evidence, best);
+    let newest = sources.iter().filter_map(RepairSource::revision).max();
+    let mut next = search_files(evidence, newest).then(search_members(evidence));
+    if matches!(best, RepairSource::File(_) | RepairSource::Unknown) {
         next = next.then(NextStep::etcdtop(
             "if you have backups in another directory, compare them",
             "diagnose --snapshot-dir=DIR",
@@ -371,33 +397,90 @@ pub(super) fn advise_new_cluster(evidence: &RepairEvidence, source: &RepairSourc
     if !next.steps().is_empty() {
         next = next.then("continue only if you have found no newer copy of the data");
     }
-    let installation = &evidence.own.setup.installation;
-    let is_managed = installation.kind.is_managed();
-    let (procedure, text) = match source {
-        RepairSource::OwnDb(_) => (RecoverQuorum, "make a new cluster from the db of this host".into()),
-        RepairSource::Member(name, _) => (RecoverQuorum, format!("use the db of {name}")),
-        // A distribution restores no db without a checksum.
-        RepairSource::File(copy) if is_managed && copy.kind == CopyKind::OldData => {
-            next = next.then("with etcd stopped everywhere, move the present data aside");
-            next = next.then(format!("put back the data with {}", quoted_path(&copy.path)));
-            (RecoverQuorum, "make a new cluster from it".into())
-        }
-        RepairSource::File(copy) if is_managed => (Restore, format!("restore {}", quoted_path(&copy.path))),
-        RepairSource::File(copy) if copy.kind == CopyKind::OldData => {
-            (Restore, "restore the old data".into())
-        }
-        RepairSource::File(_) => (Restore, "restore the snapshot".into()),
-        RepairSource::Unknown => (Restore, "find the last good snapshot, and restore it".into()),
-    };
-    let loss = kept.map(|kept| format!(", which loses writes after revision {}", format_revision(kept)));
-    let since = if evidence.has_lost_data() { " and since the empty start" } else { "" };
-    let text = text + &loss.map(|loss| loss + since).unwrap_or_default();
-    match installation.manual(procedure) {
-        // The manual also says what to stop.
-        Some(manual) => next.then(text).then(manual),
-        None => next.then(stop_steps(evidence, source)).then(new_cluster_step(&evidence.own, source, text)),
+    // A manual also says what to stop.
+    if evidence.own.setup.installation.manual(procedure_for(evidence, best)).is_none() {
+        next = next.then(stop_steps(evidence, best));
     }
-    .with_copies(list_copies(evidence))
+    if sources.len() == 1 {
+        next = next.then(use_source(evidence, best, describe_source(evidence, best)));
+    } else {
+        let choices = sources.iter().map(|source| choice_of(evidence, source));
+        next = next
+            .then("choose only one: each choice loses all writes that its data lacks")
+            .then_one_of(choices.collect());
+    }
+    next.with_copies(list_copies(evidence))
+}
+
+/// Returns `best`, and the files that the operator may prefer.
+fn list_sources(evidence: &RepairEvidence, best: &RepairSource) -> Vec<RepairSource> {
+    let files = match best {
+        RepairSource::File(_) => evidence.restore_candidates(),
+        RepairSource::OwnDb(_) => evidence.alternatives_to_own_db(),
+        RepairSource::Member(..) | RepairSource::Unknown => Vec::new(),
+    };
+    let mut sources = files.into_iter().cloned().map(RepairSource::File).collect_vec();
+    if !sources.contains(best) {
+        sources.insert(0, best.clone());
+    }
+    sources
+}
+
+fn procedure_for(evidence: &RepairEvidence, source: &RepairSource) -> Procedure {
+    match source {
+        RepairSource::OwnDb(_) | RepairSource::Member(..) => RecoverQuorum,
+        RepairSource::File(copy) if must_put_back(evidence, copy) => RecoverQuorum,
+        RepairSource::File(_) | RepairSource::Unknown => Restore,
+    }
+}
+
+/// A distribution restores no db without a checksum.
+fn must_put_back(evidence: &RepairEvidence, copy: &DataCopy) -> bool {
+    evidence.own.setup.installation.kind.is_managed() && copy.kind == CopyKind::OldData
+}
+
+fn describe_source(evidence: &RepairEvidence, source: &RepairSource) -> String {
+    let is_managed = evidence.own.setup.installation.kind.is_managed();
+    let text = match source {
+        RepairSource::OwnDb(_) => "make a new cluster from the db of this host".into(),
+        RepairSource::Member(name, _) => format!("use the db of {name}"),
+        RepairSource::File(copy) if must_put_back(evidence, copy) => "make a new cluster from it".into(),
+        RepairSource::File(copy) if is_managed => format!("restore {}", quoted_path(&copy.path)),
+        RepairSource::File(copy) if copy.kind == CopyKind::OldData => "restore the old data".into(),
+        RepairSource::File(_) => "restore the snapshot".into(),
+        RepairSource::Unknown => "find the last good snapshot, and restore it".into(),
+    };
+    let Some(kept) = source.revision() else { return text };
+    let since = if evidence.has_lost_data() { " and since the empty start" } else { "" };
+    format!("{text}, which loses writes after revision {}{since}", format_revision(kept))
+}
+
+/// Returns the steps of one choice. They show what tells it from the other choices.
+fn choice_of(evidence: &RepairEvidence, source: &RepairSource) -> NextStep {
+    let RepairSource::File(copy) = source else {
+        return use_source(evidence, source, describe_source(evidence, source));
+    };
+    let mut text = format!("restore {}", describe_file(copy));
+    // The step has no command that could name the file.
+    if evidence.own.setup.installation.manual(Restore).is_some() {
+        text += &format!(": {}", quoted_path(&copy.path));
+    }
+    use_source(evidence, source, text)
+}
+
+/// Returns the steps that make a new cluster from `source`, while etcd is stopped.
+fn use_source(evidence: &RepairEvidence, source: &RepairSource, text: String) -> NextStep {
+    let Some(manual) = evidence.own.setup.installation.manual(procedure_for(evidence, source)) else {
+        return new_cluster_step(&evidence.own, source, text);
+    };
+    let mut next = NextStep::default();
+    if let RepairSource::File(copy) = source
+        && must_put_back(evidence, copy)
+    {
+        next = NextStep::from("with etcd stopped everywhere, move the present data aside")
+            .then(format!("put back the data with {}", quoted_path(&copy.path)));
+    }
+    next.then(text).then(manual)
 }
 
 fn new_cluster_step(own: &OwnMember, source: &RepairSource, text: String) -> NextStep {

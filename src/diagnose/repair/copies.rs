@@ -6,13 +6,14 @@ use itertools::Itertools;
 
 use super::choice::{Repair, written_revision};
 use super::sides::{RunningPeer, Side, may_have_removed, running_peers, started_members};
-use crate::advice::copy_table::{CopyRow, EMPTIED, HELD};
+use crate::advice::copy_table::CopyRow;
 use crate::advice::next_step::{Means, NextStep};
 use crate::model::host::repair::{
     CopyKind, DataCopy, OwnData, PRIVATE_COPY, Peer, PeerState, RepairEvidence,
 };
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::quoted_path;
+use crate::model::units::quantity;
 use crate::model::{Revision, Sentence, sentence};
 
 /// Of each kind of file, the table shows this many without `--explain`.
@@ -38,16 +39,14 @@ pub fn list_copies(evidence: &RepairEvidence) -> Vec<CopyRow> {
     if own.unapplied_entries > 0 {
         rows.push(CopyRow::new("its WAL", None, format!("{} later entries", own.unapplied_entries)));
     }
-    let files = evidence.copies.iter().sorted_by_key(|copy| Reverse(copy.revision));
-    for (rank, copy) in files.enumerate().chain(evidence.damaged_copies.iter().enumerate()) {
-        let row = CopyRow::new(quoted_path(&copy.path), Some(copy.revision), file_state(evidence, copy));
-        let is_choice = [evidence.best_copy(), evidence.newest_emptied_copy()].contains(&Some(copy));
-        let is_folded = rank >= MAX_FILES && !copy.is_held && !is_choice;
-        rows.push(CopyRow {
-            is_folded,
-            keys: copy.keys_without_lease,
-            ..row.written_at(Some(copy.written_at), now)
-        });
+    let candidates = evidence.restore_candidates();
+    for (rank, copy) in evidence.copies.iter().sorted_by_key(|copy| Reverse(copy.revision)).enumerate() {
+        let is_folded = rank >= MAX_FILES && !candidates.contains(&copy);
+        rows.push(CopyRow { is_folded, ..CopyRow::from_file(copy, now) });
+    }
+    for (rank, copy) in evidence.damaged_copies.iter().enumerate() {
+        let is_folded = rank >= MAX_FILES && !copy.is_held;
+        rows.push(CopyRow { is_folded, state: "damaged".into(), ..CopyRow::from_file(copy, now) });
     }
     for (rank, copy) in evidence.unread_copies.iter().enumerate() {
         let row = CopyRow::new(quoted_path(&copy.path), None, &copy.reason);
@@ -71,17 +70,6 @@ pub fn list_copies(evidence: &RepairEvidence) -> Vec<CopyRow> {
     rows
 }
 
-fn file_state(evidence: &RepairEvidence, copy: &DataCopy) -> &'static str {
-    match (copy.is_current, copy.is_verified) {
-        _ if evidence.damaged_copies.contains(copy) => "damaged",
-        _ if copy.is_held => HELD,
-        _ if copy.is_emptied() => EMPTIED,
-        (false, _) => "not matched to this cluster",
-        (true, true) => "valid",
-        (true, false) => "not verified",
-    }
-}
-
 fn member_state(evidence: &RepairEvidence, p: &RunningPeer<'_>) -> &'static str {
     match (p.side, p.etcd.has_lost_writes) {
         (Side::Own, None) => "runs: not compared",
@@ -91,6 +79,23 @@ fn member_state(evidence: &RepairEvidence, p: &RunningPeer<'_>) -> &'static str 
         (Side::Emptied, _) => "started empty",
         (Side::Diverged, _) => "lacks writes of this host",
     }
+}
+
+/// Returns a text such as `the held snapshot of 2027-01-03 00:12 UTC (revision 9,120, 412 keys)`.
+pub(super) fn describe_file(copy: &DataCopy) -> String {
+    let kind = match copy.kind {
+        CopyKind::OldData => "old data",
+        CopyKind::Snapshot | CopyKind::SnapshotOfOwnMember => "snapshot",
+    };
+    let held = if copy.is_held { "held " } else { "" };
+    let time = copy.written_at.strftime("%F %R UTC");
+    let revision = format_revision(copy.revision);
+    let keys = match copy.keys_without_lease {
+        Some(keys) => format!(", {}", quantity(keys, "key")),
+        None => String::new(),
+    };
+    let doubt = if copy.is_current { "" } else { ", maybe of another cluster" };
+    format!("the {held}{kind} of {time} (revision {revision}{keys}){doubt}")
 }
 
 pub(super) fn labels<'a>(peers: impl IntoIterator<Item = &'a Peer>) -> Sentence {
@@ -125,23 +130,12 @@ pub(super) fn search_files(evidence: &RepairEvidence, kept: Option<Revision>) ->
             None => format!("look for newer data in {path} ({})", copy.reason).into(),
         });
     }
-    if let Some(held) = evidence.copies.iter().find(|copy| copy.is_held)
-        && Some(held.revision) != kept
-    {
+    if let Some(held) = evidence.copies.iter().find(|copy| copy.is_held) {
         let command = format!("snapshot list {}", quoted_path(held.path.parent().unwrap_or(&held.path)));
         let text = "see why a snapshot is held: it has data that later copies lack";
         next = next.then(NextStep::offline(text, command));
     }
-    let mut compared = kept;
-    if let Some(best) = evidence.best_copy().filter(|best| Some(best.revision) == kept)
-        && let Some(emptied) = evidence.newest_emptied_copy()
-        && emptied.written_at > best.written_at
-    {
-        let path = quoted_path(&emptied.path);
-        next = next.then(format!("if most keys were deleted on purpose, use the newer {path} instead"));
-        compared = kept.max(Some(emptied.revision));
-    }
-    if let Some(newer) = describe_newer(evidence, compared) {
+    if let Some(newer) = describe_newer(evidence, kept) {
         next = next.then(format!("look for a better copy, because {newer}"));
     }
     next

@@ -96,7 +96,7 @@ fn is_ahead(view: &ClusterView, m: &MemberView, majority: &[&MemberView]) -> boo
         && majority.iter().all(|other| other.last_revision() < m.last_revision())
 }
 
-/// In one directory, the snapshots of two sides would look like a drop.
+/// In one directory, the snapshots of two sides would look like a data loss.
 /// The name of a member must not choose the parent directory.
 fn directory_of(m: &MemberView) -> String {
     format!("etcd-{}/", m.argument().replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_"))

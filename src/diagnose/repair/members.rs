@@ -1,11 +1,10 @@
 //! The members of a cluster view as copies of the data, and the repairs that need no files of a host.
 
-use std::path::Path;
-
-use super::copies::diagnose_on;
+use super::copies::{describe_file, diagnose_on};
 use crate::advice::copy_table::CopyRow;
 use crate::advice::installation::Procedure;
 use crate::advice::next_step::{Means, NextStep};
+use crate::model::host::repair::DataCopy;
 use crate::model::installation::Installation;
 use crate::model::text::quoted_path;
 use crate::model::units::{age, time_between};
@@ -78,26 +77,57 @@ pub fn advise_on_moved_member(evidence: &ClusterEvidence, m: &MemberView) -> Nex
     )
 }
 
-/// Returns the step for a host that has no member, so its data directory is unknown.
-pub fn advise_remote_restore(evidence: &ClusterEvidence, backup_file: Option<&Path>) -> NextStep {
+/// Returns the steps for a host that has no member, so its data directory is unknown.
+/// `files` are the snapshots that fit.
+pub fn advise_remote_restore(evidence: &ClusterEvidence, files: &[DataCopy]) -> NextStep {
+    if files.len() > 1 {
+        return advise_remote_choice(evidence, files);
+    }
+    let file = files.first().map(|copy| quoted_path(&copy.path));
     let installation = evidence.installation();
     // Without a known file, the hosts may have a better copy.
     if let Some(manual) = installation.manual(Procedure::Restore)
-        && (backup_file.is_some() || !installation.row().can_inspect_host)
+        && (file.is_some() || !installation.row().can_inspect_host)
     {
-        let file = backup_file.map(|file| format!(", {}", quoted_path(file))).unwrap_or_default();
+        let file = file.map(|file| format!(", {file}")).unwrap_or_default();
         return NextStep::from(format!("restore the last good snapshot{file}")).then(manual);
     }
-    let compare = diagnose_on("the host of a member", "compare the copies of the data");
-    match backup_file {
-        file if !installation.row().can_inspect_host => NextStep::etcdtop(
-            "get the steps to restore the last good snapshot",
-            format!("snapshot restore --dry-run {}", file.map_or_else(|| "FILE".into(), quoted_path)),
-        ),
-        Some(file) => compare.then(NextStep::offline(
-            "if it finds no newer data, copy the last good snapshot there, and read the plan",
-            format!("snapshot restore --dry-run {}", quoted_path(file)),
-        )),
-        None => compare,
+    if !installation.row().can_inspect_host {
+        let command = format!("snapshot restore --dry-run {}", file.as_deref().unwrap_or("FILE"));
+        return NextStep::etcdtop("get the steps to restore the last good snapshot", command);
     }
+    let Some(file) = file else { return compare_on_member_host() };
+    compare_on_member_host().then(NextStep::offline(
+        "if it finds no newer data, copy the last good snapshot there, and read the plan",
+        format!("snapshot restore --dry-run {file}"),
+    ))
+}
+
+fn compare_on_member_host() -> NextStep {
+    diagnose_on("the host of a member", "compare the copies of the data")
+}
+
+fn advise_remote_choice(evidence: &ClusterEvidence, files: &[DataCopy]) -> NextStep {
+    let installation = evidence.installation();
+    let manual = installation.manual(Procedure::Restore);
+    let can_inspect_host = installation.row().can_inspect_host;
+    let mut choices = Vec::new();
+    for copy in files {
+        let text = format!("restore {}", describe_file(copy));
+        let path = quoted_path(&copy.path);
+        let command = format!("snapshot restore --dry-run {path}");
+        choices.push(match manual {
+            Some(manual) => NextStep::from(format!("{text}: {path}")).then(manual),
+            None if can_inspect_host => NextStep::offline(text, command),
+            None => NextStep::etcdtop(text, command),
+        });
+    }
+    let first = if manual.is_none() && can_inspect_host {
+        compare_on_member_host()
+            .then("if it finds no newer data, choose only one snapshot, and copy it there")
+    } else {
+        "choose only one snapshot: a restore loses all writes that its file lacks".into()
+    };
+    let rows = files.iter().map(|copy| CopyRow::from_file(copy, evidence.at));
+    first.then_one_of(choices).with_copies(rows.collect())
 }

@@ -17,7 +17,7 @@ use crate::model::{Bytes, ClusterId, Revision, UntrustedText};
 use crate::os::files::with_suffix;
 use crate::os::{Directory, mounts};
 use crate::snapshot::{
-    HistoryComparison, SavedSnapshot, Snapshot, check_directory, compare_history, held_keys, is_compressed,
+    HistoryComparison, SavedSnapshot, Snapshot, check_directory, compare_history, is_compressed,
     is_in_memory, list, newest_revision, read_wal_ids, regular_files, stored_members, unpacked_size,
 };
 
@@ -98,11 +98,6 @@ impl ClusterIdentity<'_> {
         found.usable.extend(replaced.iter().filter_map(|db| read_old_data(db)));
         found.usable.extend(unused.iter().filter_map(|db| self.database_copy(db)));
         found.usable.retain(|copy| copy.revision.0 > 1);
-        let own = saved.iter().filter(|s| found.usable.iter().any(|copy| copy.path == s.path)).collect_vec();
-        for copy in &mut found.usable {
-            let metadata = own.iter().find(|s| s.path == copy.path).and_then(|s| s.metadata.as_ref());
-            copy.held_keys = held_keys(own.iter().copied(), copy.written_at, metadata);
-        }
         let doubtful = saved.iter().filter(|s| !self.is_accepted(s)).map(|s| &s.path).collect_vec();
         found.usable.sort_by_key(|copy| (doubtful.contains(&&copy.path), Reverse(copy.written_at)));
         found.unread.extend(unread.into_iter().map(|path| unread_copy(path, reader)));
@@ -129,7 +124,7 @@ impl ClusterIdentity<'_> {
             (None, None) => Some(own.id) == self.own.id,
         };
         let is_current = has_id && self.has_same_history(Some(&db), copy.revision, copy.written_at);
-        Some(DataCopy { is_current, ..copy })
+        Some(DataCopy { is_current, has_same_id: has_id, ..copy })
     }
 
     /// Two clusters can have the same ids.
@@ -146,29 +141,31 @@ impl ClusterIdentity<'_> {
         // Unpacking takes as long as reading the whole file.
         let file = if is_compressed(&saved.path) { None } else { Snapshot::open(&saved.path).ok() };
         let own_urls = self.own.peer_urls.iter().map(UntrustedText::raw).collect_vec();
-        let (revision, has_ids, has_url, kind) = if let Some(metadata) = &saved.metadata {
+        let (revision, has_same_id, has_url, kind) = if let Some(metadata) = &saved.metadata {
             let own = metadata
                 .members
                 .iter()
                 .find(|m| m.peer_urls.iter().any(|url| own_urls.contains(&url.as_str())));
             let is_only = metadata.members.len() == 1 && own.is_some_and(|m| m.name == self.own.name.raw());
             let kind = if is_only { CopyKind::SnapshotOfOwnMember } else { CopyKind::Snapshot };
-            let has_id = self.cluster_id.map(|id| metadata.cluster_id == Some(id));
+            let has_id = self.cluster_id.is_some() && metadata.cluster_id == self.cluster_id;
             (metadata.revision, has_id, own.is_some(), kind)
         } else {
             let FileContents { revision, members, has_trailer } = contents?;
             let remembered = self.remembered.iter().flat_map(|cluster| &cluster.members);
             let ids = remembered.map(|(id, _)| *id).chain(self.own.id).collect_vec();
-            // A nightly job also saves the cluster that has started empty, which has the same ids.
-            let is_after_loss = self.changed_at.is_some_and(|at| at < saved.taken_at)
-                && Some(revision) <= self.own.data.revision();
-            let has_id = !is_after_loss && members.iter().any(|m| ids.contains(&m.id));
+            let has_id = members.iter().any(|m| ids.contains(&m.id));
             let has_url = members.iter().any(|m| m.has_peer_url(&self.own.peer_urls));
             let kind = if has_trailer { CopyKind::Snapshot } else { CopyKind::OldData };
-            (revision, Some(has_id), has_url, kind)
+            (revision, has_id, has_url, kind)
         };
-        let is_current = self.is_accepted(saved)
-            && has_ids == Some(true)
+        // The job of another tool also saves the cluster that has started empty, which has the same ids.
+        let is_after_loss = saved.metadata.is_none()
+            && self.changed_at.is_some_and(|at| at < saved.taken_at)
+            && Some(revision) <= self.own.data.revision();
+        let is_current = has_same_id
+            && !is_after_loss
+            && self.is_accepted(saved)
             && self.has_same_history(file.as_ref(), revision, saved.taken_at);
         (is_current || has_url).then(|| DataCopy {
             path: saved.path.clone(),
@@ -176,10 +173,10 @@ impl ClusterIdentity<'_> {
             revision,
             kind,
             is_current,
+            has_same_id,
             is_verified: saved.warning().is_none(),
             is_held: saved.hold.is_some(),
             keys_without_lease: saved.keys_without_lease(),
-            held_keys: 0,
         })
     }
 }
@@ -224,40 +221,53 @@ fn read_old_data(db: &Path) -> Option<DataCopy> {
         written_at: modified_at(db)?,
         kind: CopyKind::OldData,
         is_current: false,
+        has_same_id: false,
         is_verified: false,
         is_held: false,
         keys_without_lease: None,
-        held_keys: 0,
     })
 }
 
-/// Verifies the copies in the order in which a repair chooses them, up to the first valid one.
-/// A restore would refuse the others. The verification also counts the keys, so it can find a copy emptied.
+/// Verifies the files that a repair can offer, and counts their keys. A restore would refuse a damaged one.
 pub(super) fn remove_damaged_copies(
     evidence: &mut RepairEvidence,
     own_revision: Option<Revision>,
     reader: &mut DataReader,
 ) {
-    while let Some(best) = evidence.best_copy() {
-        let is_needed = own_revision.is_none_or(|own| best.is_current && best.revision > own);
-        // Unpacking can take minutes.
-        if !is_needed || unpacked_size(&best.path).is_some_and(|size| size.0 > MAX_UNPACKED_SIZE) {
-            return;
-        }
-        let Some(at) = evidence.copies.iter().position(|copy| copy == best) else { return };
-        match reader.read_db(&best.path) {
+    let mut read = Vec::new();
+    while let Some(at) = next_copy_to_verify(evidence, own_revision, &read) {
+        let copy = &mut evidence.copies[at];
+        read.push(copy.path.clone());
+        match reader.read_db(&copy.path) {
             Err(Some(_)) => evidence.damaged_copies.push(evidence.copies.remove(at)),
-            Err(None) => {
-                evidence.copies[at].is_verified = false;
-                return;
-            }
+            Err(None) => copy.is_verified = false,
             Ok(db) => {
-                evidence.copies[at].is_verified = true;
-                evidence.copies[at].keys_without_lease = Some(db.keys_without_lease);
-                if evidence.best_copy() == evidence.copies.get(at) {
-                    return;
-                }
+                copy.is_verified = true;
+                copy.keys_without_lease = Some(db.keys_without_lease);
             }
         }
     }
+}
+
+/// Returns a position in `evidence.copies`. `read` are the files that were tried already.
+fn next_copy_to_verify(
+    evidence: &RepairEvidence,
+    own_revision: Option<Revision>,
+    read: &[PathBuf],
+) -> Option<usize> {
+    let mut offered = evidence.restore_candidates();
+    let has_newer_file = evidence.best_current_copy().map(|copy| copy.revision) > own_revision;
+    if own_revision.is_some() && !has_newer_file {
+        offered = evidence.alternatives_to_own_db();
+    }
+    for copy in offered {
+        // There can be many held files, and each hold has counted the keys.
+        let is_counted = copy.is_held && Some(copy) != evidence.best_copy();
+        // Unpacking can take minutes.
+        let is_too_large = unpacked_size(&copy.path).is_some_and(|size| size.0 > MAX_UNPACKED_SIZE);
+        if !is_counted && !is_too_large && !read.contains(&copy.path) {
+            return evidence.copies.iter().position(|other| other == copy);
+        }
+    }
+    None
 }

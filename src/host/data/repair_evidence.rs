@@ -123,9 +123,6 @@ pub fn read_repair_evidence(
     evidence.copies = found.usable;
     evidence.damaged_copies = found.damaged;
     evidence.unread_copies = found.unread;
-    if let Some(db) = files.report.and_then(|report| report.db) {
-        evidence.compare_holds_with_own_db(db.keys_without_lease);
-    }
     evidence.own.setup.copy_directory =
         directory_with_space(&[&files.data.member().join("snap"), files.wal], &places);
     if files.is_copy_needed {
@@ -218,9 +215,7 @@ fn entries_after_best_copy(evidence: &RepairEvidence, report: Option<&DataReport
 fn newest_writes(evidence: &RepairEvidence, own_db: Option<&Snapshot>) -> Vec<WriteSample> {
     let own_revision = own_db.and(evidence.own.data.revision());
     let newer = evidence.copies.iter().filter(|copy| copy.is_current && Some(copy.revision) > own_revision);
-    let newest = newer
-        .filter(|copy| !copy.is_emptied() && !is_compressed(&copy.path))
-        .max_by_key(|copy| copy.revision);
+    let newest = newer.filter(|copy| !is_compressed(&copy.path)).max_by_key(|copy| copy.revision);
     // An older file can be of an earlier cluster with the same ids.
     let newest = newest
         .filter(|copy| evidence.has_cluster_changed || Some(copy.revision) >= evidence.remembered_revision);

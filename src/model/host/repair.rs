@@ -1,11 +1,12 @@
 //! The evidence for a repair: every known copy of the data, and every member that runs or may run.
 
+use std::cmp::Reverse;
 use std::path::PathBuf;
 
 use jiff::Timestamp;
 
 use crate::model::installation::{Installation, LocalContainer};
-use crate::model::keys::revisions::{has_lost_nine_tenths, is_emptied, is_emptied_copy};
+use crate::model::keys::revisions::is_emptied;
 use crate::model::membership::MemberRecord;
 use crate::model::text::quoted_path;
 use crate::model::{ClusterId, MemberId, NamedMember, Revision, UntrustedText, WriteSample};
@@ -249,6 +250,7 @@ pub struct RunningEtcd {
 }
 
 /// A file on this host from which a cluster can be restored.
+#[allow(clippy::struct_excessive_bools)] // independent facts
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataCopy {
     pub path: PathBuf,
@@ -258,20 +260,13 @@ pub struct DataCopy {
     /// Whether it has the history of the present cluster.
     /// Revisions from before a restore cannot be compared with later ones.
     pub is_current: bool,
+    /// Whether it has the id of the present cluster. A wipe keeps the id, and two clusters can share one.
+    pub has_same_id: bool,
     pub is_verified: bool,
-    /// Whether it is the last snapshot before a drop. Later copies lack some of its data.
+    /// Whether it is the last snapshot before a data loss. Later copies lack some of its data.
     pub is_held: bool,
     /// `None` until a verification has counted them.
     pub keys_without_lease: Option<u64>,
-    /// The most keys without a lease that an earlier, held snapshot of its cluster has, or 0.
-    pub held_keys: u64,
-}
-
-impl DataCopy {
-    /// Returns whether it lacks nine tenths of the keys of a held snapshot. Its revision can still be higher.
-    pub fn is_emptied(&self) -> bool {
-        self.keys_without_lease.is_some_and(|keys| is_emptied_copy(keys, self.is_held, self.held_keys))
-    }
 }
 
 /// A file or a snapshot directory whose revision is unknown. It may have the newest data.
@@ -350,33 +345,59 @@ impl RepairEvidence {
         self.best_copy().filter(|copy| copy.is_current)
     }
 
-    /// Returns the current copy with the highest revision, or else the newest file. Emptied copies come last.
+    /// Returns the current copy with the highest revision, or else the newest file.
     pub fn best_copy(&self) -> Option<&DataCopy> {
-        let mut full = self.copies.iter().filter(|copy| !copy.is_emptied());
-        // The revisions of an emptied cluster can have started again, so they say nothing about older files.
-        let is_emptied = self.copies.iter().find(|copy| copy.is_current).is_some_and(DataCopy::is_emptied);
-        let current = full.clone().rev().filter(|copy| copy.is_current).max_by_key(|copy| copy.revision);
-        if current.is_some() && !is_emptied {
-            return current;
+        let current = self.copies.iter().rev().filter(|copy| copy.is_current);
+        if let Some(best) = current.max_by_key(|copy| copy.revision) {
+            return Some(best);
         }
-        full.find(|copy| !self.is_nearly_empty(copy)).or_else(|| self.newest_emptied_copy())
+        self.copies.iter().find(|copy| !self.is_nearly_empty(copy))
     }
 
-    /// Takes the number of keys in the db of this host. If that db lacks the keys of a hold too, the hold says
-    /// nothing about which of the two is better, and the revisions decide.
-    pub fn compare_holds_with_own_db(&mut self, own_keys: u64) {
-        if self.has_lost_data() {
-            return;
-        }
-        for copy in &mut self.copies {
-            if has_lost_nine_tenths(own_keys, copy.held_keys) {
-                copy.held_keys = own_keys;
+    /// Returns the files that a restore can use. Only the operator can choose among them:
+    /// no number shows whether keys were lost, or were deleted on purpose.
+    ///
+    /// They are [`Self::best_copy`], each held snapshot, and the last snapshot of the cluster.
+    /// Current files come first, each group with the newest first.
+    pub fn restore_candidates(&self) -> Vec<&DataCopy> {
+        let Some(best) = self.best_copy() else { return Vec::new() };
+        let mut candidates = vec![best];
+        candidates.extend(self.copies.iter().filter(|copy| copy.is_held));
+        if let Some(last) = self.last_snapshot() {
+            let is_part_of_best = last.is_current && last.written_at < best.written_at;
+            if !is_part_of_best {
+                candidates.push(last);
             }
+        } else {
+            // A new host does not know the id of its cluster.
+            let newer = self.snapshots().filter(|copy| copy.written_at > best.written_at);
+            candidates.extend(newer.max_by_key(|copy| copy.written_at));
         }
+        candidates.sort_by_key(|copy| (!copy.is_current, Reverse(copy.written_at), &copy.path));
+        candidates.dedup();
+        candidates
     }
 
-    pub fn newest_emptied_copy(&self) -> Option<&DataCopy> {
-        self.copies.iter().filter(|copy| copy.is_emptied()).max_by_key(|copy| copy.written_at)
+    /// Returns the files that the operator may prefer to the db of this host.
+    /// Empty unless the revision of that db has fallen, or the last snapshot does not match it.
+    pub fn alternatives_to_own_db(&self) -> Vec<&DataCopy> {
+        let has_other_history = self.last_snapshot().is_some_and(|last| !last.is_current);
+        if self.fallen_revision().is_none() && !has_other_history {
+            return Vec::new();
+        }
+        let own = self.own.data.revision();
+        let mut files = self.restore_candidates();
+        files.retain(|copy| copy.is_held || !copy.is_current || Some(copy.revision) > own);
+        files
+    }
+
+    /// Returns the newest snapshot with the id of the cluster.
+    fn last_snapshot(&self) -> Option<&DataCopy> {
+        self.snapshots().filter(|copy| copy.has_same_id).max_by_key(|copy| copy.written_at)
+    }
+
+    fn snapshots(&self) -> impl Iterator<Item = &DataCopy> {
+        self.copies.iter().filter(|copy| copy.kind != CopyKind::OldData)
     }
 
     /// Old data is often that of a member that had started empty.

@@ -162,18 +162,6 @@ pub fn revisions_to_keep(count: u64) -> u64 {
     [1_000, 100, 10].into_iter().find(|keep| count / 2 >= *keep).unwrap_or(1)
 }
 
-/// Returns whether at least nine tenths of the keys are gone. Of fewer than ten keys, all must be gone.
-pub const fn has_lost_nine_tenths(keys: u64, before: u64) -> bool {
-    before > 0 && keys <= before / 10
-}
-
-/// Returns whether a copy lacks nine tenths of the keys of an earlier, held snapshot.
-/// A copy that is held itself and has many keys does not count: the earlier one can be full of junk.
-pub const fn is_emptied_copy(keys: u64, is_held: bool, held_keys: u64) -> bool {
-    const MANY_KEYS: u64 = 100;
-    has_lost_nine_tenths(keys, held_keys) && !(is_held && keys >= MANY_KEYS)
-}
-
 /// Returns whether a cluster with `revision` has started without the data that had reached `before`.
 /// A recovery loses far less.
 pub const fn is_emptied(revision: Revision, before: Revision) -> bool {

@@ -219,6 +219,7 @@ fn snapshot_needs_no_quorum() {
         member: id(&view, 0),
         file: "/x".into(),
         numbered: false,
+        hold_policy: crate::snapshot::HoldPolicy::Hold,
         verify: VerifyLevel::Full,
     };
     assert_eq!(check_before(cluster(), &action, &view), Met);

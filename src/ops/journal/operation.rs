@@ -218,7 +218,7 @@ impl Operation {
         })
     }
 
-    /// Returns the file that was held because the snapshot of this operation has shown a drop.
+    /// Returns the file that was held because the snapshot of this operation has shown a data loss.
     pub(crate) fn held_snapshot(&self) -> Option<&HeldSnapshot> {
         self.snapshot_stats()?.held.as_deref()
     }

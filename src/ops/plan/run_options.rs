@@ -8,6 +8,8 @@ use jiff::civil::Time;
 use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 
+use crate::snapshot::HoldPolicy;
+
 /// Limits and pauses that the user has chosen. The journal stores them with the plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -27,6 +29,8 @@ pub struct RunOptions {
     /// Defragment the other members although one has failed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub continue_on_error: bool,
+    #[serde(skip_serializing_if = "HoldPolicy::is_default")]
+    pub hold_policy: HoldPolicy,
 }
 
 /// A share in thousandths.

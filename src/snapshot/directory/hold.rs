@@ -1,4 +1,4 @@
-//! The hold file, which protects the last snapshot before a drop.
+//! The hold file, which protects the last snapshot before a data loss.
 //!
 //! A hold is not in the metadata file, because a snapshot of another tool can be held too, and because
 //! each verification writes the metadata file again.
@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::data_drop::DataDrop;
+use super::data_loss::DataLoss;
 use super::metadata::{hidden_path, read_json};
 use crate::model::text::hex;
-use crate::model::{Bytes, ClusterId};
+use crate::model::{Bytes, ClusterId, Revision};
 use crate::os::Directory;
 use crate::snapshot::bbolt::compression::Compression;
 use crate::snapshot::bbolt::file::TRAILER_SIZE;
@@ -28,9 +28,10 @@ pub struct Hold {
     /// `None` if neither snapshot had a metadata file.
     pub cluster_id: Option<ClusterId>,
     pub cluster_name: String,
-    /// Starts at 1 with the first drop of the cluster in this directory.
-    pub drop_number: u32,
-    pub drop: DataDrop,
+    /// Starts at 1 with the first data loss of the cluster in this directory.
+    pub loss_number: u32,
+    pub loss: DataLoss,
+    pub revision: Revision,
     pub keys_without_lease: Option<u64>,
 }
 
@@ -69,15 +70,15 @@ impl Hold {
     }
 }
 
-/// A held file, and the drop after it.
+/// A held file, and the data loss after it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldSnapshot {
     pub file: PathBuf,
-    pub drop: DataDrop,
+    pub loss: DataLoss,
 }
 
 impl std::fmt::Display for HeldSnapshot {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}. The last snapshot before that is held: {}", self.drop, self.file.display())
+        write!(f, "{}. The last snapshot before that is held: {}", self.loss, self.file.display())
     }
 }

@@ -44,7 +44,7 @@ pub struct SavedSnapshot {
     /// Two clusters with one id have saved in turn at the time of this snapshot: see `identity.rs`.
     #[serde(skip)]
     pub has_shared_id: bool,
-    /// Set if the snapshot is the last one before a drop.
+    /// Set if the snapshot is the last one before a data loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<Hold>,
 }
@@ -65,14 +65,14 @@ impl SavedSnapshot {
         self.metadata.is_some() && self.problem.is_none()
     }
 
-    /// Returns the number of earlier drops and the revision. Unlike a clock, this pair never goes back.
+    /// Returns the number of earlier data losses and the revision. Unlike a clock, this pair never goes back.
     pub(super) fn position(&self) -> (u32, Revision) {
-        (self.drop_count(), self.revision())
+        (self.loss_count(), self.revision())
     }
 
     /// Returns 0 without a metadata file.
-    pub(super) fn drop_count(&self) -> u32 {
-        self.metadata.as_ref().map_or(0, |m| m.drop_count)
+    pub(super) fn loss_count(&self) -> u32 {
+        self.metadata.as_ref().map_or(0, |m| m.loss_count)
     }
 
     /// Returns 0 without a metadata file.
@@ -253,32 +253,12 @@ pub fn held_before(file: &Path, metadata: &SnapshotMetadata) -> Vec<HeldSnapshot
     let mut held = Vec::new();
     for saved in list(directory_of(file)).unwrap_or_default().snapshots {
         if let Some(hold) = saved.hold_in_cluster_of(metadata)
-            && hold.drop_number <= metadata.drop_count
+            && hold.loss_number <= metadata.loss_count
         {
-            held.push(HeldSnapshot { drop: hold.drop, file: saved.path });
+            held.push(HeldSnapshot { loss: hold.loss, file: saved.path });
         }
     }
     held
-}
-
-/// Returns the most keys without a lease that a held snapshot has from before a copy of the data, or 0.
-/// For a copy without `metadata`, all of `saved` must be of its cluster.
-pub fn held_keys<'a>(
-    saved: impl IntoIterator<Item = &'a SavedSnapshot>,
-    copied_at: Timestamp,
-    metadata: Option<&SnapshotMetadata>,
-) -> u64 {
-    let mut most = 0;
-    for held in saved.into_iter().filter(|s| !s.is_damaged) {
-        let Some(hold) = &held.hold else { continue };
-        // A clock can be set back, and each directory has its own drop count.
-        let is_earlier =
-            held.taken_at < copied_at || metadata.is_some_and(|m| hold.drop_number <= m.drop_count);
-        if is_earlier && metadata.is_none_or(|m| m.is_of_cluster(hold.cluster_id, &hold.cluster_name)) {
-            most = most.max(hold.keys_without_lease.unwrap_or_default());
-        }
-    }
-    most
 }
 
 /// Returns the newest snapshot of a cluster that is not known to be damaged.

@@ -84,10 +84,10 @@ pub struct SnapshotMetadata {
     /// `None` after a fast verification.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys_without_lease: Option<u64>,
-    /// The number of drops that the cluster has had in this directory.
+    /// The number of data losses that the cluster has had in this directory.
     /// Revisions show the order of two snapshots only if this number is equal.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub drop_count: u32,
+    pub loss_count: u32,
     pub verified: Verification,
     /// The snapshot passed a restore drill at this time.
     /// Retention also moves the time of a removed snapshot to the newest one of its cluster.

@@ -3,21 +3,25 @@
 use std::io;
 use std::path::Path;
 
+use super::comparison::NewSnapshot;
 use super::hold::{HeldSnapshot, Hold};
 use super::listing::{SavedSnapshot, list_in, read_snapshot_in};
 use super::metadata::{SnapshotMetadata, read_json};
-use super::placement::{NewSnapshot, OldFile, Placement};
+use super::placement::{OldFile, Placement};
 use crate::model::Bytes;
+use crate::model::text::quoted_path;
 use crate::os::Directory;
 use crate::snapshot::bbolt::file::{Snapshot, unpacked_size};
 
 /// A larger compressed file is compared only if the new snapshot is to replace it.
 const MAX_UNPACKED_SIZE: Bytes = Bytes(256 << 20);
+/// From this number of held files on, each save warns of them.
+const MANY_HELD_FILES: usize = 3;
 
 /// What has happened to the other files at the target of a new snapshot.
 #[derive(Debug, Default)]
 pub struct PlacementReport {
-    /// The last snapshot before a drop.
+    /// The last snapshot before a data loss.
     pub held: Option<HeldSnapshot>,
     pub warnings: Vec<String>,
     /// Whether the target had no earlier snapshot of the cluster.
@@ -25,21 +29,32 @@ pub struct PlacementReport {
 }
 
 impl PlacementReport {
-    /// `renamed` is the new name of the file that had the name `file`.
-    pub fn new(placement: &Placement, file: &Path, renamed: &Path) -> Self {
-        let mut report = Self { is_first: placement.is_first, ..Self::default() };
+    /// `saved` were the snapshots at the target. `renamed` is the new name of the file that had the name of
+    /// `new`. `list_command` is a command line that lists the held files.
+    pub fn new(
+        new: &NewSnapshot<'_>,
+        saved: &[SavedSnapshot],
+        placement: &Placement,
+        renamed: &Path,
+        list_command: &str,
+    ) -> Self {
+        let mut report = Self { is_first: new.previous(saved).is_none(), ..Self::default() };
         if let Some((path, hold)) = placement.new_holds.last() {
-            let path = if path == file { renamed } else { path };
-            report.held = Some(HeldSnapshot { file: path.to_owned(), drop: hold.drop });
+            let path = if path == new.path { renamed } else { path };
+            report.held = Some(HeldSnapshot { file: path.to_owned(), loss: hold.loss });
         }
         if let OldFile::Keep(reason) = placement.old_file {
             report.warnings.push(format!("the old file is kept as {}, because {reason}", renamed.display()));
         }
-        for path in &placement.ended_holds {
-            let effect = if OldFile::is_renamed_for_hold(path) { "is removed" } else { "is no longer held" };
-            let path = path.display();
-            let reason = "a later held file has at least nine tenths as many keys";
-            report.warnings.push(format!("{path} {effect}, because {reason}"));
+        let old_holds = saved.iter().filter_map(|s| s.hold.as_ref());
+        let holds: Vec<_> = old_holds.chain(placement.new_holds.iter().map(|(_, hold)| hold)).collect();
+        if holds.len() >= MANY_HELD_FILES {
+            let size = Bytes(holds.iter().map(|hold| hold.size.0).fold(0, u64::saturating_add));
+            report.warnings.push(format!(
+                "{} held snapshots use {size}, and stay until you remove them. If the cluster is emptied on \
+                 purpose, use --no-hold. To see them, run: {list_command}",
+                holds.len()
+            ));
         }
         report
     }
@@ -50,13 +65,14 @@ impl PlacementReport {
 pub fn rename_part(directory: &Directory, part: &Path, new: &NewSnapshot<'_>) -> io::Result<PlacementReport> {
     let file = new.path;
     let saved = files_at_target(directory, file)?;
-    let mut placement = new.place(&saved, &|path| {
+    let placement = new.place(&saved, &|path| {
         if path != file && unpacked_size(path)? > MAX_UNPACKED_SIZE {
             return None;
         }
         Snapshot::unpack(directory.open_file(path).ok()?, path).ok()
     });
-    if let (Ok(Some(old)), Some(new)) = (SnapshotMetadata::read_in(directory, file), &mut placement.metadata)
+    let mut metadata = new.metadata_at_target(&placement);
+    if let (Ok(Some(old)), Some(new)) = (SnapshotMetadata::read_in(directory, file), &mut metadata)
         && old.cluster() == new.cluster()
     {
         new.last_drill_at = new.last_drill_at.max(old.drill_time());
@@ -65,32 +81,27 @@ pub fn rename_part(directory: &Directory, part: &Path, new: &NewSnapshot<'_>) ->
     if placement.old_file != OldFile::Replace {
         rename_snapshot(directory, file, &renamed)?;
     }
-    let mut report = PlacementReport::new(&placement, file, &renamed);
+    let list_command = format!("etcdtop snapshot list {}", quoted_path(directory.path()));
+    let mut report = PlacementReport::new(new, &saved, &placement, &renamed, &list_command);
     for (path, hold) in &placement.new_holds {
         let path = if path == file { &renamed } else { path };
         if let Err(e) = hold.store(directory, path) {
             // A rename needs no space, and retention keeps a file with this name too.
             let kept = OldFile::Keep("it has no hold file").free_name(path, |name| directory.contains(name));
             rename_snapshot(directory, path, &kept)?;
-            report.held = Some(HeldSnapshot { file: kept, drop: hold.drop });
+            report.held = Some(HeldSnapshot { file: kept, loss: hold.loss });
             report.warnings.push(format!("cannot write {}: {e}", Hold::path_of(path).display()));
         }
     }
     directory.rename(part, file)?;
     remove_hidden_files(directory, file);
-    if let Some(Err(e)) = placement.metadata.map(|metadata| metadata.store_in(directory, file)) {
+    if let Some(Err(e)) = metadata.map(|metadata| metadata.store_in(directory, file)) {
         let path = SnapshotMetadata::path_of(file);
         let path = path.display();
         report.warnings.push(format!("cannot write {path}: {e}. A restore will need --initial-cluster"));
     }
     // Some file systems cannot sync a directory. The snapshot is complete anyway.
     let _ = directory.sync();
-    for path in &placement.ended_holds {
-        let removed = if OldFile::is_renamed_for_hold(path) { path.clone() } else { Hold::path_of(path) };
-        if let Err(e) = directory.remove(&removed) {
-            report.warnings.push(format!("cannot remove {}: {e}", removed.display()));
-        }
-    }
     remove_unused_hidden_files(directory);
     Ok(report)
 }

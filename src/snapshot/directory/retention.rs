@@ -49,7 +49,7 @@ pub type PruneDecision<'a> = (&'a SavedSnapshot, Option<String>);
 
 /// Applies the policy to each cluster separately, with hours, days and weeks in UTC. Snapshots of different
 /// contexts are of different clusters. Only verified snapshots count. Besides them, it keeps:
-/// - the newest verified snapshot of each cluster, and that with the highest revision since the last drop
+/// - the newest verified snapshot of each cluster, and that with the highest revision since the last data loss
 /// - held snapshots, those without a metadata file, those that may be good, and those that a save has kept
 /// - all snapshots of a cluster without a verified one
 /// - the snapshots of two clusters with one id
@@ -86,9 +86,9 @@ fn keep_of_cluster(
     let Some(newest) = verified.first() else {
         return keep_all(snapshots, "its cluster has no verified snapshot");
     };
-    // Older snapshots differ from the cluster after each drop. The last of them is held.
-    let mut since_drop = snapshots.iter().filter(|i| saved[**i].drop_count() >= saved[*newest].drop_count());
-    if since_drop.any(|i| saved[*i].is_of_other_cluster) {
+    // Older snapshots differ from the cluster after each data loss.
+    let mut since_loss = snapshots.iter().filter(|i| saved[**i].loss_count() >= saved[*newest].loss_count());
+    if since_loss.any(|i| saved[*i].is_of_other_cluster) {
         return keep_all(snapshots, "two clusters have its id");
     }
     let mut keep = Vec::new();

@@ -73,7 +73,7 @@ fn prune_with_the_same_id(version: &str) {
     let (runtime, host) = (Runtime::new().unwrap(), HostDirectory::new());
     let (east, west) = runtime.block_on(TestCluster::start_two(options(version), options(version)));
     let mut files = vec![host.save(&east, "east 0")];
-    // Each save looks like a drop. The limit of held files must not end the protection.
+    // Each save looks like a data loss.
     for night in 1..4 {
         files.push(host.save_with_exit(&west, &format!("west {night}"), 1));
         files.push(host.save_with_exit(&east, &format!("east {night}"), 1));

@@ -1,4 +1,6 @@
-//! The last snapshot before a drop is held, and the backups go on.
+//! The last snapshot before a data loss is held, and the backups go on.
+
+use etcdtop::model::Bytes;
 
 use crate::support::saving_host::SavingHost;
 use crate::support::tools::tool;
@@ -30,7 +32,64 @@ async fn empty_snapshot_does_not_replace_the_only_good_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wipe_is_a_drop_at_any_revision() {
+async fn later_installations_with_as_many_keys_end_no_hold() {
+    let mut host = SavingHost::new().await;
+    let save = format!("{SAVE} b/s.db --keep-last=1");
+    host.put_many("junk", 2_000, 0).await;
+    host.expect(&format!("mkdir b; {save}"), 0, "");
+    delete_all(&host);
+    host.put_many("real", 800, 0).await;
+    host.expect(&save, 1, "b/s.db.held-1");
+    // Two held files give no warning.
+    for (installation, warning) in [("first", ""), ("second", "3 held"), ("third", "4 held")] {
+        host.wipe().await;
+        host.put_many(installation, 730, 0).await;
+        host.expect(&save, 1, "is held");
+        host.expect(&save, 0, warning);
+    }
+    let held = host.held("b");
+    let keys = held.iter().map(|name| host.metadata(&format!("b/{name}")).keys_without_lease.unwrap());
+    assert_eq!(keys.collect::<Vec<_>>(), [2_000, 800, 730, 730]);
+
+    let sizes = held.iter().map(|name| host.directory.path().join("b").join(name).metadata().unwrap().len());
+    let output = host.expect(&save, 0, &format!("4 held snapshots use {}", Bytes(sizes.sum())));
+    assert!(output.contains("--no-hold") && !output.contains("held-"), "{output}");
+    let list = output.lines().find_map(|line| line.split_once("run: ")).unwrap().1;
+    host.expect(list, 0, "s.db.held-4");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_hold_makes_no_hold_and_ends_none() {
+    let mut host = SavingHost::new().await;
+    host.put_many("a", 300, 0).await;
+    host.expect(
+        "mkdir b c d; etcdtop snapshot save b/s.db --context=prod --copy-to=c; cp b/s.db good",
+        0,
+        "",
+    );
+    delete_all(&host);
+    host.expect("etcdtop snapshot save b/s.db --context=prod --copy-to=c", 1, "is held");
+    let fixed_name = "etcdtop snapshot save b/s.db --context=prod --copy-to=c --no-hold";
+    let new_names = "etcdtop snapshot save d/ --all-contexts --no-hold";
+    for night in 0..4 {
+        match night {
+            1 => delete_all(&host),
+            3 => host.wipe().await,
+            _ => host.put_many("queue", 300, 0).await,
+        }
+        host.expect(&format!("{fixed_name}; {new_names}"), 0, "every byte verified");
+    }
+    for directory in ["b", "c"] {
+        host.expect(&format!("cmp good {directory}/s.db.held-1; ls {directory}"), 0, "s.db\ns.db.held-1\n");
+        assert_eq!(host.names(directory).len(), 5, "{:?}", host.names(directory));
+    }
+    // The last snapshot has the lowest revision.
+    host.expect("etcdtop snapshot prune d --keep-last=1 --yes", 0, "removed");
+    assert_eq!(host.names("d").len(), 2, "{:?}", host.names("d"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wipe_is_a_data_loss_at_any_revision() {
     let mut host = SavingHost::new().await;
     host.put(&["a", "b"]);
     host.expect("etcdtop snapshot save 1.db --context=prod", 0, "");
@@ -76,7 +135,7 @@ async fn retention_goes_on_after_a_restore() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn drop_in_another_plan_only_warns() {
+async fn data_loss_in_another_plan_only_warns() {
     let host = SavingHost::new().await;
     host.put_many("a", 200, 0).await;
     host.put(&["a"]);
@@ -89,7 +148,7 @@ async fn drop_in_another_plan_only_warns() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-guards: slow"]
-async fn snapshot_of_etcdctl_is_held_and_hides_no_drop() {
+async fn snapshot_of_etcdctl_is_held_and_hides_no_data_loss() {
     let host = SavingHost::new().await;
     let etcdctl = "etcdctl 2>log --endpoints=$URL snapshot save";
     host.put(&["a"]);
@@ -101,35 +160,41 @@ async fn snapshot_of_etcdctl_is_held_and_hides_no_drop() {
     assert_eq!(host.held("c"), ["1.db", "last.db"]);
 }
 
-/// The source directory is new each night, so only the target can show the drop.
+/// The source directory is new each night, so only the target can show the data loss.
 async fn copy_to_names_that_come_back(host: SavingHost, target: &str) {
     let mut names = ["a.db", "b.db"].into_iter().cycle();
-    let mut save = |code| {
+    let mut save = |flags, code, text| {
         let name = names.next().unwrap();
-        let line = format!("PATH=$PATH:$PWD; rm -rf b; mkdir -p b c; {SAVE} b/{name} --copy-to={target}");
-        host.expect(&line, code, if code == 0 { "" } else { "is held" });
+        let line =
+            format!("PATH=$PATH:$PWD; rm -rf b; mkdir -p b c; {SAVE} b/{name} --copy-to={target} {flags}");
+        host.expect(&line, code, text);
     };
-    for keys in [9, 1, 2, 3] {
+    for (keys, before, after) in [(9, "", ""), (1, "", ""), (2, "", "3 held"), (3, "3 held", "4 held")] {
         host.put_many("a", keys, 0).await;
-        save(0);
+        save("", 0, before);
         delete_all(&host);
-        save(1);
-        save(0);
+        save("", 1, "is held");
+        save("", 0, after);
     }
+    host.put_many("a", 4, 0).await;
+    save("--no-hold", 0, "4 held");
+    delete_all(&host);
+    save("--no-hold", 0, "4 held");
+    save("--no-hold", 0, "4 held");
     let keys = host.held("c").into_iter().map(|name| host.metadata(&format!("c/{name}")).keys_without_lease);
-    assert_eq!(itertools::sorted(keys.flatten()).collect::<Vec<_>>(), [2, 3, 9]);
-    assert_eq!(host.names("c").len(), 2 * 2 + 3 * 3, "{:?}", host.names("c"));
+    assert_eq!(itertools::sorted(keys.flatten()).collect::<Vec<_>>(), [1, 2, 3, 9]);
+    assert_eq!(host.names("c").len(), 2 * 2 + 4 * 3, "{:?}", host.names("c"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-guards: slow"]
-async fn second_directory_holds_the_fullest_copy_and_the_latest_two() {
+async fn second_directory_keeps_each_held_copy() {
     copy_to_names_that_come_back(SavingHost::new().await, "c").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-guards: rclone"]
-async fn remote_holds_the_fullest_copy_and_the_latest_two() {
+async fn remote_keeps_each_held_copy() {
     let host = SavingHost::new().await;
     std::os::unix::fs::symlink(tool("rclone"), host.directory.path().join("rclone")).unwrap();
     copy_to_names_that_come_back(host, "rclone::local:$PWD/c").await;
@@ -137,7 +202,7 @@ async fn remote_holds_the_fullest_copy_and_the_latest_two() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-all: slow"]
-async fn late_copy_of_an_older_snapshot_is_no_drop() {
+async fn late_copy_of_an_older_snapshot_is_no_data_loss() {
     let host = SavingHost::new().await;
     host.expect(&format!("mkdir c; {SAVE} 1.db"), 0, "");
     host.put(&["a"]);
@@ -146,7 +211,7 @@ async fn late_copy_of_an_older_snapshot_is_no_drop() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-guards: slow"]
-async fn snapshot_that_a_script_has_compressed_shows_a_drop_once() {
+async fn snapshot_that_a_script_has_compressed_shows_a_data_loss_once() {
     let host = SavingHost::new().await;
     host.put(&["a"]);
     host.expect(&format!("for n in 1 2; do {SAVE} $n.db; gzip $n.db; done"), 0, "");
@@ -155,10 +220,10 @@ async fn snapshot_that_a_script_has_compressed_shows_a_drop_once() {
     host.expect(&format!("gzip 3.db; {SAVE} 4.db"), 0, "");
 }
 
-/// The restored file is from a directory that has had more drops.
+/// The restored file is from a directory that has had more data losses.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-guards: slow"]
-async fn restore_is_a_drop_after_the_cluster_has_caught_up_and_compacted() {
+async fn restore_is_a_data_loss_after_the_cluster_has_caught_up_and_compacted() {
     for is_previous_compacted in [false, true] {
         let mut host = SavingHost::new().await;
         host.put(&["a"]);

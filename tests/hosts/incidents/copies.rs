@@ -1,5 +1,6 @@
 //! States in which etcdtop could miss the best copy of the data.
 
+use super::lost_data::restore_from;
 use super::{
     WIPE, diagnose, expect_keys, expect_no_problem, expect_refusal, join_with, make_cluster, put_keys,
     restart_after, run_on, save_snapshot, wait_for_crash_loop, wait_until_leaderless,
@@ -223,10 +224,10 @@ fn loss_is_still_named_after_new_writes_and_a_stop() {
         put_keys(m1, "other", 25);
         m1.run(&etcdctl(m1, "snapshot save /var/backups/cron.db"));
         m1.run("systemctl stop etcd");
-        let found = diagnose(m1).expect("the revision fell from 37 to 1", "and since the empty start");
+        let found = diagnose(m1).expect("the revision fell from 37 to 1", "choose only one");
         found.expect_copy("this host", Some(revision)).expect_copy(&file, Some(37));
     }
-    make_cluster(m1, &diagnose(m1));
+    restore_from(m1, &diagnose(m1), &file);
     expect_keys(hosts, 36);
 }
 

@@ -1,7 +1,7 @@
 //! A cluster that has lost its quorum or its data, or has split.
 
 use super::{
-    damage_wal, diagnose, expect_keys, expect_no_problem, join_with, make_cluster, put_keys, restart_after,
+    Diagnosis, damage_wal, diagnose, expect_keys, expect_no_problem, join_with, put_keys, restart_after,
     save_snapshot, wait_for_crash_loop, wait_for_dashboard, wait_until_leaderless,
 };
 use crate::column;
@@ -47,10 +47,73 @@ fn emptied_cluster_that_is_lost_again_is_restored_from_the_held_snapshot() {
     m1.run("systemctl stop etcd; rm -r /var/lib/etcd/member");
 
     let found = diagnose(m1);
-    assert!(found.command.contains(&held), "{:#}", found.report);
+    assert_eq!(restore_commands(&found).len(), 2, "{:#}", found.report);
+    assert!(restore_command(&found, "etcdctl.db").contains("--data-dir"));
     assert_eq!([&held, "emptied.db", "etcdctl.db"].map(|file| &found.copy(file)["keys"]), [20, 1, 1]);
-    make_cluster(m1, &found);
+    restore_from(m1, &found, &held);
     expect_keys(hosts, 20);
+}
+
+fn restore_commands(found: &Diagnosis) -> Vec<&str> {
+    let commands = column(&found.report["findings"][0]["steps"], "command");
+    commands.into_iter().filter(|command| command.contains("snapshot restore")).collect()
+}
+
+#[track_caller]
+fn restore_command<'a>(found: &'a Diagnosis, file: &str) -> &'a str {
+    let command = restore_commands(found).into_iter().find(|command| command.contains(file));
+    command.unwrap_or_else(|| panic!("no step restores {file}: {:#}", found.report))
+}
+
+/// Follows the choice that restores `file`. The report must not prefer one.
+#[track_caller]
+pub(super) fn restore_from(host: &Host, found: &Diagnosis, file: &str) {
+    assert_eq!(found.command, "", "{:#}", found.report);
+    let restore = restore_command(found, file);
+    host.run(&format!("systemctl stop etcd; {restore} --confirm {}; systemctl start etcd", host.name));
+}
+
+#[test]
+fn forgotten_hold_of_junk_does_not_hide_the_good_snapshots() {
+    let cluster = EtcdHosts::start_members(1);
+    let (hosts, m1) = (&cluster.hosts[..1], &cluster.hosts[0]);
+    put_keys(m1, "junk", 60);
+    let junk = save_snapshot(m1);
+    m1.run(&etcdctl(m1, "del junk --prefix"));
+    m1.try_run("etcdtop snapshot save /var/backups/").expect_code(1);
+    let mut last = String::new();
+    for night in 1..=5 {
+        put_keys(m1, &format!("key{night}"), 1);
+        last = save_snapshot(m1);
+    }
+    m1.run("systemctl stop etcd; rm -r /var/lib/etcd/member");
+
+    let found = diagnose(m1).expect_state(&last, "valid").expect_state(&junk, "held");
+    assert_eq!([&junk, &last].map(|file| &found.copy(file)["keys"]), [60, 5]);
+    assert_eq!(restore_commands(&found).len(), 2, "{:#}", found.report);
+    restore_command(&found, &junk);
+    restore_from(m1, &found, &last);
+    expect_keys(hosts, 5);
+}
+
+/// The 25 writes stay below the revision of the first snapshot, and pass that of the second.
+#[test]
+fn wiped_member_that_got_writes_and_stopped_is_restored_from_its_snapshot() {
+    for keys in [30, 10] {
+        let cluster = EtcdHosts::start_members(1);
+        let (hosts, m1) = (&cluster.hosts[..1], &cluster.hosts[0]);
+        put_keys(m1, "key", keys);
+        let good = save_snapshot(m1);
+        restart_after(m1, "rm -r /var/lib/etcd/member");
+        wait_until_healthy(hosts);
+        put_keys(m1, "agent", 25);
+        m1.run("systemctl stop etcd");
+
+        let found = diagnose(m1).expect_state(&good, "same id");
+        assert_eq!(found.command_of("choice A"), "systemctl start etcd");
+        restore_from(m1, &found, &good);
+        expect_keys(hosts, keys as usize);
+    }
 }
 
 #[test]
@@ -59,9 +122,7 @@ fn only_member_without_its_data_is_restored_from_the_last_good_snapshot() {
     let cluster = EtcdHosts::start_members(1);
     let (hosts, m1) = (&cluster.hosts[..1], &cluster.hosts[0]);
     let restore = |line: &str, file: &str| {
-        let found = diagnose(m1).expect(line, "restore the snapshot");
-        assert!(found.command.contains(file), "{}", found.command);
-        m1.run(&format!("systemctl stop etcd; {} --confirm m1; systemctl start etcd", found.command));
+        restore_from(m1, &diagnose(m1).expect(line, "choose only one"), file);
         expect_keys(hosts, 10);
         expect_no_problem(m1);
     };
@@ -71,7 +132,7 @@ fn only_member_without_its_data_is_restored_from_the_last_good_snapshot() {
     wait_until_healthy(hosts);
     let save = "etcdtop snapshot save /var/backups/";
     m1.try_run(save).expect_code(1).expect_text("the revision fell from 11 to 1");
-    // Snapshots of the empty cluster must not be advised.
+    // The snapshots of the empty cluster must not hide the held one.
     put_keys(m1, "later", 3);
     m1.try_run(save).expect_code(0).expect_text("warning: the cluster has lost data");
     wait_for_dashboard(m1, "--snapshot-dir /var/backups", good.rsplit('-').next().unwrap());
@@ -92,7 +153,7 @@ fn only_member_without_its_data_is_restored_from_the_last_good_snapshot() {
 }
 
 #[test]
-fn snapshot_after_a_change_is_not_advised_even_with_a_higher_revision() {
+fn snapshot_after_a_change_is_offered_with_a_doubt_even_with_a_higher_revision() {
     let cluster = EtcdHosts::start_members(1);
     let m1 = &cluster.hosts[0];
     put_keys(m1, "key", 5);
@@ -101,13 +162,16 @@ fn snapshot_after_a_change_is_not_advised_even_with_a_higher_revision() {
     wait_until_healthy(&cluster.hosts[..1]);
     m1.try_run("etcdtop health").expect_text("has lost data");
     put_keys(m1, "later", 10);
-    m1.try_run("etcdtop snapshot save /var/backups/").expect_code(1);
+    m1.try_run("etcdtop snapshot save /var/backups/later.db").expect_code(1);
     m1.run("systemctl stop etcd; rm -r /var/lib/etcd/member");
-    let found = diagnose(m1).expect("", "restore the snapshot");
-    assert!(found.command.contains(&good), "{}", found.command);
+    let found = diagnose(m1).expect_state("later.db", "maybe another cluster").expect_state(&good, "held: ");
+    restore_command(&found, &good);
+    restore_command(&found, "later.db");
     // A new host remembers nothing.
     m1.run("rm -r /var/lib/etcdtop/clusters");
-    m1.try_run("etcdtop diagnose --for 0s -o json").expect_text(&format!("snapshot restore {good}"));
+    let found = diagnose(m1);
+    restore_command(&found, &good);
+    restore_command(&found, "later.db");
 }
 
 /// etcd#6420

@@ -6,14 +6,14 @@ use std::path::PathBuf;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::advice::copy_table::CopyRow;
 use crate::cli::runtime::DIRECTORY_TIMEOUT;
 use crate::config::{Settings, snapshot_dir, state_directory};
 use crate::diagnose::{LatestSnapshot, Sources};
+use crate::model::host::repair::DataCopy;
 use crate::model::units::time_between;
 use crate::model::{ClusterEvidence, ClusterId, ClusterView, Revision};
 use crate::ops::journal::history;
-use crate::ops::{SnapshotLister, last_good_snapshot};
+use crate::ops::{SnapshotLister, find_restore_candidates};
 use crate::os::files::directory_of;
 use crate::snapshot::last_drill;
 
@@ -22,7 +22,7 @@ use crate::snapshot::last_drill;
 pub struct KnownSnapshot {
     latest: LatestSnapshot,
     pub(super) file: Option<PathBuf>,
-    copies: Vec<CopyRow>,
+    restore_candidates: Vec<DataCopy>,
     verified_revision: Option<Revision>,
 }
 
@@ -31,7 +31,7 @@ impl KnownSnapshot {
         Sources {
             backup: self.latest,
             backup_file: self.file.as_deref(),
-            backup_copies: &self.copies,
+            restore_candidates: &self.restore_candidates,
             backup_revision: self.verified_revision,
             ..Sources::default()
         }
@@ -47,14 +47,13 @@ pub async fn latest_snapshot(
     if let Some(cluster) = evidence.lost_cluster() {
         let directory = snapshot_dir(settings);
         let change = evidence.alarming_change().cloned();
-        let now = evidence.at;
         let search = spawn_blocking(move || {
-            last_good_snapshot(state_directory().as_deref(), &directory, cluster, change.as_ref(), now)
+            find_restore_candidates(state_directory().as_deref(), &directory, cluster, change.as_ref())
         });
-        let Ok(Ok(Some(good))) = timeout(DIRECTORY_TIMEOUT, search).await else {
+        let Ok(Ok(restore_candidates)) = timeout(DIRECTORY_TIMEOUT, search).await else {
             return KnownSnapshot::default();
         };
-        return KnownSnapshot { file: Some(good.file), copies: good.copies, ..KnownSnapshot::default() };
+        return KnownSnapshot { restore_candidates, ..KnownSnapshot::default() };
     }
     let Some(cluster) = evidence.cluster_id else { return KnownSnapshot::default() };
     let search = find_newest(settings, evidence, lister, cluster);
@@ -88,5 +87,5 @@ async fn find_newest(
         drill_age: drilled_at.map(|at| time_between(at, view.at)),
     };
     let verified_revision = newest.is_verified().then_some(metadata.revision);
-    Some(KnownSnapshot { latest, file: Some(newest.path), copies: Vec::new(), verified_revision })
+    Some(KnownSnapshot { latest, file: Some(newest.path), verified_revision, ..KnownSnapshot::default() })
 }

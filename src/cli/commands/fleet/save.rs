@@ -132,6 +132,9 @@ fn arguments(global: &GlobalArgs, args: &SaveArgs) -> Vec<OsString> {
     let verify = format!("--verify={}", args.verify);
     arguments.extend(["--output=jsonl", "snapshot", "save", "--json-error", &verify].map(Into::into));
     arguments.extend(args.copy_to.as_ref().map(|target| format!("--copy-to={}", target.argument()).into()));
+    if args.no_hold {
+        arguments.push("--no-hold".into());
+    }
     if let Some(timeout) = args.run.timeout {
         // The timeout starts with each process.
         arguments.push(format!("--timeout={}ms", timeout.as_millis()).into());

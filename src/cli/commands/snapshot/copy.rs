@@ -14,10 +14,12 @@ use tokio::time::timeout;
 
 use super::rclone::{Remote, hide_secrets, without_parameters};
 use super::remote_copy;
+use super::waiting::{wait_for_path, wait_for_skipped_mounts};
 use crate::cli::exit::Exit;
 use crate::cli::output::print_json;
 use crate::cli::runtime::{
-    DIRECTORY_TIMEOUT, Interruption, deadline_after, run_async, unless_interrupted, wait_for_end,
+    DIRECTORY_TIMEOUT, Interruption, NEEDED_PATH_TIMEOUT, deadline_after, run_async, unless_interrupted,
+    wait_for_end,
 };
 use crate::config::{OutputFormat, parse_positive_duration};
 use crate::host::is_same_file;
@@ -26,10 +28,10 @@ use crate::model::units::short_duration;
 use crate::ops::journal::history::call_with_timeout;
 use crate::ops::operations::snapshot::copy::copy_snapshot;
 use crate::os::activity::Activity;
-use crate::os::require_linux;
 use crate::os::signals::Signals;
+use crate::os::{programs, require_linux};
 use crate::snapshot::{
-    HeldSnapshot, NewSnapshot, PlacementReport, SnapshotMetadata, SnapshotOrigin, Verification,
+    HeldSnapshot, HoldPolicy, NewSnapshot, PlacementReport, SnapshotMetadata, SnapshotOrigin, Verification,
     check_directory, check_trailer_and_metadata, verify_and_store,
 };
 
@@ -46,12 +48,17 @@ pub struct CopyArgs {
     /// Fail after this time [default: 1h, and 1h for each GiB]
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub(super) timeout: Option<Duration>,
+    /// Do not hold the previous copy after a data loss, for a cluster that is emptied on purpose
+    #[arg(long)]
+    pub(super) no_hold: bool,
 }
 
 impl CopyArgs {
     /// Names the command that repeats a copy that has failed. The next save does not do that.
     pub(super) fn retry_advice(&self) -> String {
-        let command = format!("etcdtop snapshot copy {}", shell_quoted(&self.file.display().to_string()));
+        let flag = if self.no_hold { " --no-hold" } else { "" };
+        let command =
+            format!("etcdtop snapshot copy{flag} {}", shell_quoted(&self.file.display().to_string()));
         let target = self.target.argument();
         if target == self.target.to_string() {
             format!("to try the copy again, run {command} {}", shell_quoted(&target))
@@ -96,12 +103,26 @@ impl CopyTarget {
         }
     }
 
+    /// Waits for the mounts of the directory, or of rclone. `timeout` is the value of `--timeout`.
+    fn wait(&self, timeout: Option<Duration>) -> Result<()> {
+        match self {
+            Self::Directory(directory) => wait_for_path(directory, timeout)?,
+            Self::Rclone(_) => {
+                if programs::in_path("rclone").is_empty() {
+                    wait_for_skipped_mounts(timeout);
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Fails if a copy of a snapshot in `source` cannot be made now. Writes nothing.
-    pub(super) fn probe(&self, source: &Path) -> Result<()> {
+    pub(super) fn probe(&self, source: &Path, timeout_flag: Option<Duration>) -> Result<()> {
+        self.wait(timeout_flag)?;
         match self.clone() {
             Self::Directory(directory) => {
                 let source = source.to_owned();
-                let checked = call_with_timeout(DIRECTORY_TIMEOUT, move || {
+                let checked = call_with_timeout(NEEDED_PATH_TIMEOUT, move || {
                     check_target_directory(&directory, &source)?;
                     check_directory(&directory).map(drop).map_err(|reason| eyre!(reason))
                 });
@@ -135,7 +156,7 @@ impl fmt::Display for CopyTarget {
 }
 
 pub(super) enum CopyOutcome {
-    /// Has the file that is now held at the target, if the copy has shown a drop.
+    /// Has the file that is now held at the target, if the copy has shown a data loss.
     Copied(Option<HeldSnapshot>),
     Signal(u8),
 }
@@ -154,6 +175,10 @@ pub(super) fn run(args: &CopyArgs, format: OutputFormat) -> Result<Exit> {
 /// The result goes to standard error, unless `format` is JSON.
 pub(super) fn copy(args: &CopyArgs, format: OutputFormat) -> Result<CopyOutcome> {
     args.target.check()?;
+    let failure = format!("{} was not copied to {}", args.file.display(), args.target);
+    let hold_policy = HoldPolicy::from_flag(args.no_hold);
+    wait_for_path(&args.file, args.timeout).map_err(|hung| eyre!("{failure}: {hung}"))?;
+    let timeout_flag = args.timeout;
     let limit = args.timeout.unwrap_or_else(|| default_timeout(args.file.clone()));
     let file = args.file.clone();
     let target = args.target.clone();
@@ -162,11 +187,12 @@ pub(super) fn copy(args: &CopyArgs, format: OutputFormat) -> Result<CopyOutcome>
         let (cancel, cancelled) = oneshot::channel::<()>();
         // On a thread of its own, so that the timeout also ends the wait for a disk that hangs.
         let mut copying = spawn_blocking(move || {
+            target.wait(timeout_flag)?;
             Handle::current().block_on(async {
                 tokio::select! {
                     biased;
                     _ = cancelled => bail!("cancelled"),
-                    copy = verify_and_copy(&file, &target) => copy,
+                    copy = verify_and_copy(&file, &target, hold_policy) => copy,
                 }
             })
         });
@@ -179,7 +205,6 @@ pub(super) fn copy(args: &CopyArgs, format: OutputFormat) -> Result<CopyOutcome>
         }
         Ok(outcome)
     })?;
-    let failure = format!("{} was not copied to {}", args.file.display(), args.target);
     let (copy, report) = match outcome {
         Ok(copy) => copy?.map_err(|e| eyre!("{failure}: {e:#}"))?,
         Err(Interruption::Signal(number)) => return Ok(CopyOutcome::Signal(number)),
@@ -214,7 +239,11 @@ fn check_target_directory(directory: &Path, source: &Path) -> Result<()> {
 }
 
 /// Returns the path of the copy.
-async fn verify_and_copy(file: &Path, target: &CopyTarget) -> Result<(String, PlacementReport)> {
+async fn verify_and_copy(
+    file: &Path,
+    target: &CopyTarget,
+    hold_policy: HoldPolicy,
+) -> Result<(String, PlacementReport)> {
     // The name and the metadata file are those of the snapshot, not of a link to it.
     let file = file.canonicalize()?;
     let path = file.clone();
@@ -240,6 +269,7 @@ async fn verify_and_copy(file: &Path, target: &CopyTarget) -> Result<(String, Pl
         metadata,
         keys_without_lease: Some(report.keys_without_lease),
         origin: SnapshotOrigin::File { taken_at },
+        hold_policy,
     };
     match target {
         CopyTarget::Directory(directory) => {

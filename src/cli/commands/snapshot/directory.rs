@@ -24,7 +24,7 @@ use crate::ops::journal::history::read_all;
 use crate::ops::last_snapshots_elsewhere;
 use crate::ops::operations::snapshot::other_tools::distribution_snapshots;
 use crate::snapshot::{
-    DataDrop, DirectoryListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention,
+    DataLoss, DirectoryListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention,
     cluster_in_name, list, mark_shared_ids, prune,
 };
 
@@ -53,8 +53,8 @@ struct SnapshotRow<'a> {
     keys: Option<u64>,
     verified: Option<&'a str>,
     problem: Option<&'a str>,
-    /// The drop after this snapshot.
-    held: Option<DataDrop>,
+    /// The data loss after this snapshot.
+    held: Option<DataLoss>,
     /// `prune` sets this to `remove`, or to the reason to keep the snapshot.
     #[serde(skip_serializing_if = "Option::is_none")]
     decision: Option<String>,
@@ -78,7 +78,7 @@ impl<'a> SnapshotRow<'a> {
             keys: metadata.and_then(|m| m.status.as_ref()).map(|s| s.total_key),
             verified: if is_verified { metadata.map(|m| m.verified.into()) } else { None },
             problem: saved.warning(),
-            held: saved.hold.as_ref().map(|hold| hold.drop),
+            held: saved.hold.as_ref().map(|hold| hold.loss),
             decision: None,
             is_damaged: saved.is_damaged,
             context: metadata.and_then(|m| {
@@ -168,9 +168,9 @@ pub(super) fn run_list(settings: &Settings, named: Option<&Path>) -> Result<Exit
     let rows: Vec<_> = listing.snapshots.iter().map(SnapshotRow::new).collect();
     print_rows(&rows, &directory, output_format(settings))?;
     for row in &rows {
-        if let Some(drop) = row.held {
+        if let Some(loss) = row.held {
             stderr_line!(
-                "etcdtop: {} is held, so it stays until you remove it. After it was saved, {drop}",
+                "etcdtop: {} is held, so it stays until you remove it. After it was saved, {loss}",
                 row.file
             );
         }

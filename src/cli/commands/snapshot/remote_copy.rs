@@ -1,4 +1,4 @@
-//! Copies a snapshot to a remote of rclone, with the same rule for a drop as in a directory.
+//! Copies a snapshot to a remote of rclone, with the same rule for a data loss as in a directory.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fs::File;
@@ -7,12 +7,14 @@ use std::path::{Path, PathBuf};
 use color_eyre::Result;
 use serde::de::DeserializeOwned;
 
-use super::rclone::Remote;
+use super::rclone::{Remote, without_parameters};
+use crate::model::Bytes;
+use crate::model::text::shell_quoted;
 use crate::ops::operations::snapshot::save::snapshot_space;
 use crate::os::Directory;
 use crate::snapshot::{
     Hold, NewSnapshot, OldFile, Placement, PlacementReport, SavedSnapshot, Snapshot, SnapshotMetadata,
-    spare_space,
+    TRAILER_SIZE, spare_space,
 };
 
 /// The search for the previous snapshot reads at most so many metadata files. Each needs a call of rclone.
@@ -44,12 +46,17 @@ pub(super) async fn copy(new: &NewSnapshot<'_>, directory: &str) -> Result<Place
         // A file that cannot be compared is not replaced.
         let Ok(file) = download(remote, &old.path, new.file).await else { continue };
         let Some(snapshot) = open(&file, &old.path) else { continue };
+        old.size = Bytes(file.metadata()?.len());
         old.metadata.take_if(|metadata| !metadata.describes(&snapshot));
         downloads.insert(old.path.clone(), file);
     }
     let placement = new.place(&saved, &|name| open(downloads.get(name)?, name));
     drop(downloads);
-    listing.apply(new, &placement).await
+    let renamed = listing.apply(new, &placement).await?;
+    // `snapshot list` cannot read a remote.
+    let list_command =
+        format!("rclone lsf --include '.*.hold' {}", shell_quoted(&without_parameters(directory)));
+    Ok(PlacementReport::new(new, &saved, &placement, &renamed, &list_command))
 }
 
 fn open(download: &File, name: &Path) -> Option<Snapshot> {
@@ -89,8 +96,13 @@ impl RemoteListing<'_> {
             None => None,
         };
         let hold = self.read_json(&Hold::path_of(name)).await?;
-        let taken_at = metadata.as_ref().map(|metadata| metadata.taken_at).unwrap_or_default();
-        Ok(SavedSnapshot { path: name.to_owned(), taken_at, metadata, hold, ..SavedSnapshot::default() })
+        let mut saved = SavedSnapshot { path: name.to_owned(), hold, ..SavedSnapshot::default() };
+        if let Some(metadata) = metadata {
+            saved.taken_at = metadata.taken_at;
+            saved.size = Bytes(metadata.size.0.saturating_add(TRAILER_SIZE as u64));
+            saved.metadata = Some(metadata);
+        }
+        Ok(saved)
     }
 
     /// Returns the held snapshots, the file with the name of `new`, and the newest snapshots up to the
@@ -133,7 +145,8 @@ impl RemoteListing<'_> {
         Ok(renames)
     }
 
-    async fn apply(mut self, new: &NewSnapshot<'_>, placement: &Placement) -> Result<PlacementReport> {
+    /// Returns the name to which it has renamed the old file.
+    async fn apply(mut self, new: &NewSnapshot<'_>, placement: &Placement) -> Result<PathBuf> {
         for (name, hold) in &placement.new_holds {
             self.remote.write(&Hold::path_of(name), &serde_json::to_string_pretty(hold)?).await?;
             self.names.insert(Hold::path_of(name));
@@ -142,23 +155,14 @@ impl RemoteListing<'_> {
         let old_name = placement.old_file.free_name(new.path, |name| self.names.contains(name));
         let renames = self.renames(new.path, &old_name).await?;
         self.remote.upload(new.file.path(), new.path, &renames).await?;
-        if let Some(metadata) = &placement.metadata {
+        if let Some(metadata) = new.metadata_at_target(placement) {
             self.remote.write(&SnapshotMetadata::path_of(new.path), &metadata.to_json()?).await?;
         }
-        let mut outdated = Vec::new();
         if placement.old_file == OldFile::Replace {
-            outdated.extend(renames.into_iter().map(|(_, name)| name));
-        }
-        for name in &placement.ended_holds {
-            if OldFile::is_renamed_for_hold(name) {
-                outdated.push(name.clone());
-                outdated.extend(self.metadata_name(name));
+            for (_, name) in renames {
+                self.remote.remove(&name).await?;
             }
-            outdated.push(Hold::path_of(name));
         }
-        for name in outdated {
-            self.remote.remove(&name).await?;
-        }
-        Ok(PlacementReport::new(placement, new.path, &old_name))
+        Ok(old_name)
     }
 }

@@ -1,26 +1,26 @@
 //! `etcdtop snapshot save`.
 
 use std::path::{Path, PathBuf, absolute};
-use std::time::Duration;
 
 use clap::{Args, ValueEnum, ValueHint};
 use color_eyre::Result;
 use color_eyre::eyre::eyre;
-use tokio::time::Instant;
 
 use super::copy::{self, CopyArgs, CopyOutcome, CopyTarget};
 use super::drill;
+use super::waiting::{AfterWait, path_timeout, wait_for_first_member, wait_for_path};
 use crate::advice::next_step::NextStep;
 use crate::cli::connect::{output_format, warn};
 use crate::cli::exit::Exit;
+use crate::cli::global_args::GlobalArgs;
 use crate::cli::headless::args::{ChangeArgs, PlanCommand, RunArgs};
-use crate::cli::headless::command_run::CommandRun;
+use crate::cli::headless::command_run::{CommandRun, NOT_SAVED};
 use crate::cli::headless::member_names::find_member;
 use crate::cli::headless::metrics::{self, NewestSnapshot};
 use crate::cli::headless::report::RunResult;
 use crate::cli::headless::run_plan;
 use crate::cli::output::{print_json, warn_if_unwritten, write_stdout};
-use crate::cli::runtime::{DIRECTORY_TIMEOUT, run_async};
+use crate::cli::runtime::{DIRECTORY_TIMEOUT, Deadline, deadline_after, run_async};
 use crate::config::{OutputFormat, Settings, snapshot_dir};
 use crate::model::text::quoted_path;
 use crate::model::{ClusterEvidence, ClusterId, sentence};
@@ -32,9 +32,8 @@ use crate::ops::plan::run_options::RunOptions;
 use crate::ops::plan::{CheckResult, PlanRequest, PreflightCheck, VerifyLevel};
 use crate::os::files::directory_of;
 use crate::os::require_linux;
-use crate::os::signals::Signals;
 use crate::snapshot::{
-    DirectoryError, HeldSnapshot, RetentionPolicy, SavedSnapshot, SnapshotMetadata, list,
+    DirectoryError, HeldSnapshot, HoldPolicy, RetentionPolicy, SavedSnapshot, SnapshotMetadata, list,
     mark_other_clusters, mark_shared_ids, newest,
 };
 
@@ -54,6 +53,9 @@ pub struct SaveArgs {
     /// there
     #[arg(long, value_name = "TARGET", value_hint = ValueHint::DirPath)]
     pub copy_to: Option<CopyTarget>,
+    /// Do not hold the previous snapshot after a data loss, for a cluster that is emptied on purpose
+    #[arg(long)]
+    pub no_hold: bool,
     /// Has no effect: a snapshot needs no confirmation
     #[arg(short, long, hide = true)]
     yes: bool,
@@ -75,6 +77,11 @@ pub enum VerifyChoice {
 }
 
 impl SaveArgs {
+    /// A dry run does not wait for a member.
+    pub(super) const fn may_wait_after(&self, exit: Exit) -> bool {
+        matches!(exit, Exit::Unreachable) && !self.run.dry_run
+    }
+
     /// Fails before the save if the copy or the drill after it cannot run.
     pub fn check_later_steps(&self) -> Result<()> {
         if self.verify == VerifyChoice::Drill {
@@ -84,29 +91,30 @@ impl SaveArgs {
     }
 }
 
-pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
+pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     args.check_later_steps()?;
     args.run.start_output();
     warn(settings);
-    let start = Instant::now();
+    let deadline = deadline_after(args.run.timeout);
     wait_for_target(settings, args)?;
     let (directory, name) = target(settings, args.path.as_deref())?;
     check_target(settings, args, &directory, name.as_deref())?;
-    let verify = if args.verify == VerifyChoice::Fast { VerifyLevel::Fast } else { VerifyLevel::Full };
-    let request = |view: &ClusterEvidence| {
-        let member = args.member.as_ref().map(|m| find_member(view, m)).transpose()?;
-        Ok(PlanRequest::Snapshot { member, directory: directory.clone(), name, verify })
-    };
-    let mut run = run_async(async {
-        let args = &ChangeArgs::for_snapshot(args.run.clone(), args.keep);
-        let command = PlanCommand { name: "snapshot save", args, options: RunOptions::default() };
-        Box::pin(run_plan(settings, &command, request, Signals::listen()?)).await
-    })?;
+    let mut run = save(settings, args, &directory, name.as_deref(), deadline)?;
+    if args.may_wait_after(run.exit) {
+        match wait_for_first_member(global, settings, deadline)? {
+            AfterWait::Retry(settings) => run = save(&settings, args, &directory, name.as_deref(), deadline)?,
+            AfterWait::GiveUp => {}
+            AfterWait::Signal(number) => {
+                let reason = format!("stopped by a signal: {NOT_SAVED}");
+                run.set_result(Exit::Signal(number), RunResult::Stopped, reason);
+            }
+        }
+    }
     // A real run saves the snapshot even if the copy will fail.
     if args.run.dry_run
         && let Some(target) = &args.copy_to
     {
-        run.add_check(match target.probe(&directory) {
+        run.add_check(match target.probe(&directory, args.run.timeout) {
             Ok(()) => PreflightCheck::new(CheckResult::Pass, format!("it is then copied to {target}")),
             Err(e) => {
                 PreflightCheck::new(CheckResult::Block, format!("it cannot be copied to {target}: {e:#}"))
@@ -124,7 +132,8 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
         let mut held_copy = None;
         // The copy comes first, because a slow drill can use up the timeout.
         if let Some(target) = args.copy_to.clone() {
-            let args = CopyArgs { file: file.clone(), target, timeout: time_left(args.run.timeout, start) };
+            let timeout = deadline.map(Deadline::time_left);
+            let args = CopyArgs { file: file.clone(), target, timeout, no_hold: args.no_hold };
             let outcome = copy::copy(&args, OutputFormat::Table);
             match outcome {
                 Ok(CopyOutcome::Copied(held)) => held_copy = held,
@@ -138,10 +147,12 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
             add_outcome(
                 &mut run,
                 "the restore drill",
-                drill::run(file, OutputFormat::Table, time_left(args.run.timeout, start)),
+                drill::run(file, OutputFormat::Table, deadline.map(Deadline::time_left)),
             );
         }
-        report_lost_data(&mut run, file, held_copy.as_ref());
+        if !args.no_hold {
+            report_data_loss(&mut run, file, held_copy.as_ref());
+        }
     }
     if run.exit == Exit::Done && !run.is_pruned {
         let reason = "the snapshot was saved, but not all old ones could be removed";
@@ -165,8 +176,22 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     Ok(run.exit)
 }
 
-fn time_left(timeout: Option<Duration>, start: Instant) -> Option<Duration> {
-    Some(timeout?.saturating_sub(start.elapsed()))
+fn save(
+    settings: &Settings,
+    args: &SaveArgs,
+    directory: &Path,
+    name: Option<&str>,
+    deadline: Option<Deadline>,
+) -> Result<CommandRun> {
+    let verify = if args.verify == VerifyChoice::Fast { VerifyLevel::Fast } else { VerifyLevel::Full };
+    let request = |view: &ClusterEvidence| {
+        let member = args.member.as_ref().map(|m| find_member(view, m)).transpose()?;
+        Ok(PlanRequest::Snapshot { member, directory: directory.into(), name: name.map(Into::into), verify })
+    };
+    let options = RunOptions { hold_policy: HoldPolicy::from_flag(args.no_hold), ..RunOptions::default() };
+    let args = &ChangeArgs::for_snapshot(args.run.clone(), args.keep);
+    let command = PlanCommand { name: "snapshot save", args, options };
+    run_async(Box::pin(run_plan(settings, &command, request, deadline)))
 }
 
 fn add_outcome(run: &mut CommandRun, step: &str, outcome: Result<Exit>) {
@@ -180,16 +205,16 @@ fn add_outcome(run: &mut CommandRun, step: &str, outcome: Result<Exit>) {
     }
 }
 
-/// Makes the run fail after a drop. A change that only this host remembers counts if the directory had
+/// Makes the run fail after a data loss. A change that only this host remembers counts if the directory had
 /// nothing to compare with.
-fn report_lost_data(run: &mut CommandRun, file: &Path, held_copy: Option<&HeldSnapshot>) {
+fn report_data_loss(run: &mut CommandRun, file: &Path, held_copy: Option<&HeldSnapshot>) {
     let Some(stats) = run.operation.as_ref().and_then(Operation::snapshot_stats) else { return };
     let mut loss = match (&stats.held, held_copy, &run.change) {
         (Some(held), ..) => {
             if let Some(copy) = held_copy {
                 warning!("a copy is held too: {}", copy.file.display());
             }
-            Refusal::new(held.to_string(), advise_on_drop(&held.file, file))
+            Refusal::new(held.to_string(), advise_on_data_loss(&held.file, file))
         }
         (None, Some(held), _) => held.to_string().into(),
         (None, None, Some(change)) if stats.is_first_snapshot => change.clone(),
@@ -203,7 +228,7 @@ fn report_lost_data(run: &mut CommandRun, file: &Path, held_copy: Option<&HeldSn
     }
 }
 
-fn advise_on_drop(held: &Path, new: &Path) -> NextStep {
+fn advise_on_data_loss(held: &Path, new: &Path) -> NextStep {
     let diff = format!("etcdtop snapshot diff {} {}", quoted_path(held), quoted_path(new));
     NextStep::shell("see which keys have changed", diff)
         .then("if you need the old data, restore the held file")
@@ -254,14 +279,15 @@ pub fn is_directory(path: &Path) -> bool {
     path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/")
 }
 
-/// An automount can take long, so only `--timeout` ends the wait for it.
 fn wait_for_target(settings: &Settings, args: &SaveArgs) -> Result<(), PlanError> {
     let path = args.path.clone().unwrap_or_else(|| snapshot_dir(settings));
     let timed_out = PlanError::Impossible(DirectoryError::Timeout(path.clone()).to_string().into());
-    match args.run.timeout.map(|limit| limit.max(DIRECTORY_TIMEOUT)) {
-        Some(limit) if call_with_timeout(limit, move || path.exists()).is_none() => Err(timed_out),
-        _ => Ok(()),
+    if wait_for_path(&path, args.run.timeout).is_err() {
+        return Err(timed_out);
     }
+    // Only Linux has the probe of mounts.
+    let limit = path_timeout(args.run.timeout).max(DIRECTORY_TIMEOUT);
+    call_with_timeout(limit, move || path.exists()).map(drop).ok_or(timed_out)
 }
 
 /// The directory, and the file name if the user gave one.

@@ -10,14 +10,18 @@ use color_eyre::eyre::{OptionExt, WrapErr, eyre};
 use rustix::fs::{FileType, fstat};
 
 use super::save::{SaveArgs, VerifyChoice};
+use super::waiting::{AfterWait, wait_for_first_member};
 use crate::cli::connect::{PolledCluster, access, describe_change, read_journal, warn};
 use crate::cli::exit::Exit;
+use crate::cli::global_args::GlobalArgs;
 use crate::cli::headless::command_run::NOT_SAVED;
 use crate::cli::headless::member_names::find_member;
 use crate::cli::headless::prepare::{add_host_evidence, require_reachable};
 use crate::cli::headless::text::print_warnings;
 use crate::cli::output::{activity_line, write_refusal};
-use crate::cli::runtime::{Interruption, deadline_after, run_async, unless_interrupted, wait_for_end};
+use crate::cli::runtime::{
+    Deadline, Interruption, deadline_after, run_async, unless_interrupted, wait_for_end,
+};
 use crate::config::Settings;
 use crate::diagnose::Diagnoser;
 use crate::keys::KeyReader;
@@ -26,7 +30,7 @@ use crate::ops::plan::planner::{PlanError, PlanInput, plan};
 use crate::ops::plan::{PlanRequest, VerifyLevel};
 use crate::os::signals::Signals;
 
-pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
+pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     let needs_file = [
         (args.copy_to.is_some(), "--copy-to"),
         (!args.keep.is_empty(), "a --keep flag"),
@@ -50,9 +54,21 @@ pub(super) fn run(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
         ));
     }
     warn(settings);
+    let deadline = deadline_after(args.run.timeout);
+    let error = match save_unless_interrupted(settings, args, deadline) {
+        Err(error) if args.may_wait_after(Exit::from_error(&error)) => error,
+        outcome => return outcome,
+    };
+    match wait_for_first_member(global, settings, deadline)? {
+        AfterWait::Retry(settings) => save_unless_interrupted(&settings, args, deadline),
+        AfterWait::GiveUp => Err(error),
+        AfterWait::Signal(number) => Ok(Exit::Signal(number)),
+    }
+}
+
+fn save_unless_interrupted(settings: &Settings, args: &SaveArgs, deadline: Option<Deadline>) -> Result<Exit> {
     let outcome = run_async(async {
         let mut signals = Signals::listen()?;
-        let deadline = deadline_after(args.run.timeout);
         Ok(unless_interrupted(wait_for_end(&mut signals), deadline, Box::pin(save(settings, args))).await)
     })?;
     match outcome {
@@ -115,6 +131,9 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
          {sha256}. To check its pages, use etcdtop snapshot verify on the stored file",
         member.name
     );
+    if args.no_hold {
+        return Ok(Exit::Done);
+    }
     let Some(change) = describe_change(&view) else { return Ok(Exit::Done) };
     write_refusal("etcdtop: the snapshot was saved, but ", &change);
     Ok(Exit::Failed)

@@ -95,7 +95,7 @@ pub(super) fn on_event(state: &mut State, event: OperationEvent) {
     let line = sentence!("{}: {}", &operation.plan.title, end.describe())
         .with_short_names(&state.shown.view)
         .to_string();
-    let drop = operation.held_snapshot().map(|held| held.drop);
+    let loss = operation.held_snapshot().map(|held| held.loss);
     let took = state.shown.data_time.duration_since(operation.started_at());
     let is_hash_check = operation.plan.request == PlanRequest::HashCheck;
     if operation.plan.steps.iter().any(|step| step.action.changes_cluster()) {
@@ -110,9 +110,9 @@ pub(super) fn on_event(state: &mut State, event: OperationEvent) {
     }
     if end != OperationOutcome::Done {
         state.announce(Severity::Warning, EventKind::Operation, line);
-    } else if let Some(drop) = drop {
+    } else if let Some(loss) = loss {
         state.shown.add_event(Severity::Note, EventKind::Operation, line);
-        state.announce(Severity::Warning, EventKind::Operation, format!("a snapshot is held: {drop}"));
+        state.announce(Severity::Warning, EventKind::Operation, format!("a snapshot is held: {loss}"));
     } else if is_hash_check {
         // The result of the check stays at the bottom. It says more than "done".
         state.shown.add_event(Severity::Note, EventKind::Operation, line);

@@ -22,7 +22,7 @@ use crate::model::units::age;
 use crate::model::{
     ClusterEvidence, ClusterView, Event, MemberState, Sentence, Severity, UntrustedText, sentence,
 };
-use crate::ops::newest_good_snapshot;
+use crate::ops::restore_candidates;
 
 pub(super) const MAX_EVENTS: usize = 1_000;
 
@@ -168,17 +168,18 @@ fn diagnose_view(state: &mut State, evidence: &ClusterEvidence) -> Diagnosis {
     let lost = evidence
         .lost_cluster()
         .filter(|lost| is_complete && evidence.cluster_id.is_none_or(|id| id == *lost));
-    let good = lost.and_then(|lost| {
-        newest_good_snapshot(snapshots.saved(), lost, evidence.alarming_change(), evidence.at)
-    });
+    let candidates = match lost {
+        Some(lost) => restore_candidates(snapshots.saved(), lost, evidence.alarming_change()),
+        None => Vec::new(),
+    };
     let intact = if evidence.lost_cluster().is_none() { evidence.cluster_id } else { None };
     let demo = state.session.demo;
     let sources = Sources {
         // The guide of the demo asks for the snapshot last.
         backup: if demo.is_some() { LatestSnapshot::Unknown } else { snapshots.backup(intact, evidence.at) },
         compacts_first: demo.is_some_and(|guide| guide.asks_for_compaction()),
-        backup_file: good.as_ref().map(|good| good.file.as_path()),
-        backup_copies: good.as_ref().map_or(&[], |good| &good.copies),
+        backup_file: None,
+        restore_candidates: &candidates,
         backup_revision: evidence.cluster_id.and_then(|cluster| snapshots.verified_revision(cluster)),
         hashes: state.shown.hashes.as_ref(),
         key_sizes: state.shown.keys.sizes.as_deref(),

@@ -118,7 +118,7 @@ fn details(state: &State, saved: &SavedSnapshot) -> Vec<(&'static str, StyledLin
         fields.push(field("problem", problem, style));
     }
     if let Some(hold) = &saved.hold {
-        fields.push(field("held", format!("after it, {}", hold.drop), WARNING));
+        fields.push(field("held", format!("after it, {}", hold.loss), WARNING));
     }
     if let Some(result) = result {
         let elapsed = time_between(result.at, state.shown.data_time);

@@ -238,7 +238,7 @@ impl World {
         let snapshot = self.snapshot.map(|revision| DataCopy {
             is_held: false,
             keys_without_lease: None,
-            held_keys: 0,
+            has_same_id: true,
             path: "/backup/last.db".into(),
             revision: Revision(revision),
             written_at: crate::testing::test_time(),

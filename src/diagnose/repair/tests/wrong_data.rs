@@ -5,11 +5,12 @@ use super::{
     RUNNING, STOPPED, all_steps, all_worlds, hosts_to_stop, is_blocked, is_stop, objections, print_advice,
     running_etcd, visible_hosts, world,
 };
+use crate::advice::next_step::NextStep;
 use crate::diagnose::repair::choice::RepairSource;
-use crate::diagnose::repair::{Repair, alternatives, choose_repair, describe_cause, list_copies};
-use crate::model::host::repair::{DataOrigin, OwnData, UnusedData};
+use crate::diagnose::repair::{Repair, advise, alternatives, choose_repair, describe_cause, list_copies};
+use crate::model::host::repair::{CopyKind, DataCopy, DataOrigin, OwnData, RepairEvidence, UnusedData};
 use crate::model::installation::{Installation, InstallationKind};
-use crate::model::{ClusterId, MemberId, Revision};
+use crate::model::{ClusterId, ConnectionFlags, MemberId, Revision};
 
 /// Gives an old disk image to each other member that has the newest data.
 pub(super) fn roll_back(mut world: World) -> World {
@@ -182,32 +183,77 @@ fn only_another_cluster_id_proves_another_cluster_to_a_removed_member() {
     insta::assert_snapshot!(texts.join("\n"));
 }
 
-/// Each file has its revision, its keys, whether it is held, and the keys of the largest earlier hold.
-fn with_files(files: &[(i64, u64, bool, u64)]) -> crate::model::host::repair::RepairEvidence {
-    use crate::model::host::repair::{CopyKind, DataCopy, RepairEvidence};
-    let copies = files.iter().rev().map(|&(revision, keys, is_held, held_keys)| DataCopy {
-        path: format!("/backup/{revision}.db").into(),
-        revision: crate::model::Revision(revision),
-        written_at: crate::testing::test_time() + jiff::SignedDuration::from_secs(revision),
+fn file(hour: i64, revision: i64) -> DataCopy {
+    DataCopy {
+        path: format!("/backup/{hour}.db").into(),
+        revision: Revision(revision),
+        written_at: crate::testing::test_time() + jiff::SignedDuration::from_hours(hour),
         kind: CopyKind::Snapshot,
         is_current: true,
+        has_same_id: true,
         is_verified: true,
-        is_held,
-        keys_without_lease: Some(keys),
-        held_keys,
-    });
-    RepairEvidence { copies: copies.collect(), ..RepairEvidence::default() }
+        is_held: false,
+        keys_without_lease: Some(800),
+    }
+}
+
+fn held(hour: i64, revision: i64, keys: u64) -> DataCopy {
+    DataCopy { is_held: true, keys_without_lease: Some(keys), ..file(hour, revision) }
+}
+
+fn unmatched(hour: i64, revision: i64) -> DataCopy {
+    DataCopy { is_current: false, ..file(hour, revision) }
+}
+
+/// Returns the steps for the only member. `files` start with the oldest.
+fn advise_only_member(data: OwnData, files: &[DataCopy]) -> NextStep {
+    let mut evidence =
+        RepairEvidence { copies: files.iter().rev().cloned().collect(), ..RepairEvidence::default() };
+    evidence.own.data = data;
+    advise(&evidence, &choose_repair(&evidence))
+}
+
+/// Returns the hours of the files for which the steps have a restore command.
+fn offered_hours(next: &NextStep) -> Vec<i64> {
+    let commands = next.commands();
+    let files = commands.iter().filter_map(|command| command.split_once("snapshot restore /backup/"));
+    files.map(|(_, rest)| rest.split_once('.').unwrap().0.parse().unwrap()).collect()
 }
 
 #[test]
-fn held_junk_hides_neither_a_later_hold_nor_a_newer_copy_of_the_own_data() {
-    let junk = (100, 10_000, true, 0);
-    let wiped = with_files(&[junk, (200, 800, true, 10_000), (300, 1, false, 10_000)]);
-    assert_eq!(wiped.best_copy().unwrap().revision.0, 200);
+fn each_held_file_and_the_last_snapshot_have_a_restore_command() {
+    let old_data = DataCopy { kind: CopyKind::OldData, ..file(3, 30) };
+    for (files, hours) in [
+        (vec![file(1, 10), file(2, 20)], &[2][..]),
+        (vec![file(1, 10), old_data], &[3]),
+        (vec![file(1, 10), held(2, 20, 800)], &[2]),
+        (vec![held(1, 10, 20_000), file(2, 20), file(3, 30)], &[3, 1]),
+        (vec![held(1, 10, 5), file(2, 20), file(3, 30)], &[3, 1]),
+        (vec![held(1, 10, 20_000), file(2, 20), held(3, 30, 800), file(4, 2), file(5, 3)], &[5, 3, 1]),
+        (vec![held(1, 10, 800), unmatched(2, 3)], &[1, 2]),
+    ] {
+        let next = advise_only_member(OwnData::Missing, &files);
+        next.assert_short_steps();
+        assert_eq!(offered_hours(&next), hours, "{next}");
+        // A script must not take one of several choices for the advice.
+        assert_eq!(next.command(&ConnectionFlags::default()).is_some(), hours.len() == 1, "{next}");
+    }
+}
 
-    for (own_keys, best) in [(790, 200), (9_000, 100)] {
-        let mut evidence = with_files(&[junk, (200, 800, false, 10_000), (300, 1, false, 10_000)]);
-        evidence.compare_holds_with_own_db(own_keys);
-        assert_eq!(evidence.best_current_copy().unwrap().revision.0, best, "{own_keys}");
+#[test]
+fn snapshot_with_the_same_id_and_another_history_is_offered_beside_the_own_db() {
+    let other_id = DataCopy { has_same_id: false, ..unmatched(2, 31) };
+    for data in [OwnData::Good(Revision(26)), OwnData::DbOnly(Revision(26))] {
+        for (files, hours) in [
+            (vec![unmatched(1, 31)], &[1][..]),
+            (vec![unmatched(1, 11)], &[1]),
+            (vec![held(1, 10, 20_000), file(2, 20)], &[]),
+            (vec![unmatched(1, 31), file(2, 20)], &[]),
+            (vec![other_id.clone()], &[]),
+        ] {
+            let next = advise_only_member(data, &files);
+            next.assert_short_steps();
+            assert_eq!(offered_hours(&next), hours, "{next}");
+        }
     }
 }

@@ -1,5 +1,7 @@
 //! Rules about a cluster that has lost data or has split, although its members may respond.
 
+use itertools::Itertools;
+
 use super::split::{is_empty_cluster, is_left_behind, may_have_only_copy, waits_for_restore};
 use crate::advice::installation::{Procedure, Repairs};
 use crate::advice::next_step::{Action, Means, NextStep};
@@ -15,7 +17,7 @@ use crate::model::cluster::change::ClusterChange;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::repair::{CopyKind, Peer, PeerState, RepairEvidence};
 use crate::model::keys::revisions::format_revision;
-use crate::model::text::{printable, quoted_path};
+use crate::model::text::quoted_path;
 use crate::model::units::{age, time_between};
 use crate::model::{ClusterEvidence, MemberView, Part, Sentence, Severity, sentence};
 
@@ -104,8 +106,9 @@ fn changed(input: &Evidence<'_>, found: &mut FindingCollector) {
         }
         _ if !down.is_empty() => diagnose_on(&down, "check the data")
             .after(sentence!("keep etcd stopped on {}: that data may have the lost writes", &down)),
-        _ if is_still_empty && !is_local => advise_remote_restore(input.view, input.sources.backup_file)
-            .with_copies(input.sources.backup_copies.to_vec()),
+        _ if is_still_empty && !is_local => {
+            advise_remote_restore(input.view, input.sources.restore_candidates)
+        }
         _ => advice_on_keys,
     };
     let accept =
@@ -119,25 +122,23 @@ fn changed(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
 }
 
-/// Names a file only if it is from before the change, and newer than the data that the change has left.
+/// Names the last file and the held files from before the change, if they are newer than the data that the
+/// change has left.
 fn advise_on_keys(
     input: &Evidence<'_>,
     change: &ClusterChange,
     evidence: Option<&RepairEvidence>,
 ) -> NextStep {
-    let copies = evidence
-        .iter()
-        .flat_map(|evidence| &evidence.copies)
-        .filter(|copy| copy.written_at < change.after.at && !copy.is_emptied());
-    let files = copies
-        .map(|copy| (copy.revision, copy.path.as_path()))
-        .chain(input.sources.backup_revision.zip(input.sources.backup_file));
-    let place = match files.max().filter(|(revision, _)| *revision > change.after.revision) {
-        Some((revision, file)) => {
-            format!("in {} (revision {})", printable(&file.display().to_string()), format_revision(revision))
-        }
-        None => "in a snapshot".into(),
-    };
+    let of_host = evidence.iter().flat_map(|evidence| &evidence.copies);
+    let mut files = of_host.chain(input.sources.restore_candidates).collect_vec();
+    files.retain(|copy| copy.written_at < change.after.at && copy.revision > change.after.revision);
+    let highest = files.iter().map(|copy| copy.revision).max();
+    files.retain(|copy| copy.is_held || Some(copy.revision) == highest);
+    let mut places = Vec::new();
+    for copy in files.into_iter().unique_by(|copy| copy.revision) {
+        places.push(format!("in {} (revision {})", quoted_path(&copy.path), format_revision(copy.revision)));
+    }
+    let place = if places.is_empty() { "in a snapshot".into() } else { places.join(" or ") };
     NextStep::from("check its keys")
         .then(format!("if keys are missing, look for them {place}"))
         .then(NextStep::etcdtop("if no key is missing, accept the change", "diagnose --accept-change"))

@@ -16,7 +16,7 @@ use crate::diagnose::finding::{Finding, Layer, MemberKey, OutageRole, Pane, Rule
 use crate::diagnose::repair::{
     ClusterRequest, ObjectionKind, REMOVE_FORCE_FLAG, Repair, RepairChoice, advise,
     advise_on_uncompared_member, advise_on_unknown_side, advise_revert, check_new_cluster, choose_repair,
-    copy_first, describe_cause, repair_evidence, started_members,
+    copy_first, describe_cause, needs_choice_before_start, repair_evidence, started_members,
 };
 use crate::diagnose::rules::data::split;
 use crate::diagnose::rules::network::peer_ports::{has_certificate_cause, has_unknown_name};
@@ -446,6 +446,12 @@ fn absence(input: &Evidence<'_>, etcd: &LocalEtcd) -> LocalCause {
     }
     if let Some((text, next)) = describe_denied_file(etcd, None) {
         return LocalCause::new(format!("cannot start: {text}"), next);
+    }
+    if let Some((evidence, choice)) = choose(input)
+        && needs_choice_before_start(&evidence)
+    {
+        let text = "does not run, and its db does not match the last snapshot";
+        return LocalCause::new(text, advise(&evidence, &choice));
     }
     let unit = etcd.supervisor.as_ref().filter(|unit| {
         unit.is_started() || !unit.errors.is_empty() || etcd.installation.is_active_static_pod()

@@ -10,21 +10,17 @@ use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
 use super::other_tools::OtherToolSearch;
-use crate::advice::copy_table::{CopyRow, EMPTIED, HELD};
 use crate::host::HostFiles;
 use crate::model::cluster::change::ClusterChange;
+use crate::model::host::repair::{CopyKind, DataCopy};
 use crate::model::keys::KUBERNETES_ROOTS;
-use crate::model::keys::revisions::is_emptied_copy;
-use crate::model::text::quoted_path;
 use crate::model::{
     Bytes, ClusterEvidence, ClusterId, ClusterView, KeyRecord, MemberState, MemberView, RecordMark,
 };
 use crate::ops::journal::history::{self, OperationHistory};
 use crate::os::mounts;
 use crate::poll::PollHandle;
-use crate::snapshot::{
-    DirectoryListing, SavedSnapshot, held_keys, list, mark_other_clusters, newest, read_snapshot,
-};
+use crate::snapshot::{DirectoryListing, SavedSnapshot, list, mark_other_clusters, newest, read_snapshot};
 
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 /// A search for a record in so many keys delays the writes of a member for about 0.2 s.
@@ -195,58 +191,63 @@ fn read_elsewhere(file: PathBuf) -> Option<SavedSnapshot> {
     read_snapshot(file).ok()
 }
 
-/// The snapshot that a restore should use.
-#[derive(Debug)]
-pub struct GoodSnapshot {
-    pub file: PathBuf,
-    /// That file and a newer one, if the newer one is emptied.
-    pub copies: Vec<CopyRow>,
-}
-
-/// Returns the newest verified snapshot of a cluster that does not respond, or that has had a `change`.
-/// Skips the snapshots that lack nine tenths of the keys of a held one.
-pub fn last_good_snapshot(
+/// Returns [`restore_candidates`] from `directory`, and from the directory of the last save of this host.
+/// `journals` is the directory of the journals.
+pub fn find_restore_candidates(
     journals: Option<&Path>,
     directory: &Path,
     cluster: ClusterId,
     change: Option<&ClusterChange>,
-    now: Timestamp,
-) -> Option<GoodSnapshot> {
+) -> Vec<DataCopy> {
     let last = journals.and_then(|journals| history::read(journals, cluster).last_snapshot_file);
+    let mut directories = vec![directory];
     // The last snapshot may be one of the empty cluster, so its whole directory counts.
-    let directories = last.iter().filter_map(|file| file.parent()).chain([directory]);
-    // The newest snapshot may be on the mount that hangs.
-    if !directories.clone().all(mounts::is_responding) {
-        return None;
+    if let Some(file) = &last
+        && !is_in_directory(file, directory)
+    {
+        directories.extend(file.parent());
     }
-    let saved =
-        directories.filter_map(|directory| list(directory).ok()).flat_map(|listing| listing.snapshots);
-    newest_good_snapshot(&saved.collect::<Vec<_>>(), cluster, change, now)
+    let mut saved = Vec::new();
+    for directory in directories {
+        // The newest snapshot may be on the mount that hangs.
+        if !mounts::is_responding(directory) {
+            return Vec::new();
+        }
+        saved.extend(list(directory).unwrap_or_default().snapshots);
+    }
+    restore_candidates(&saved, cluster, change)
 }
 
-/// Makes the choice of [`last_good_snapshot`] among snapshots that are already listed.
-pub fn newest_good_snapshot(
+/// Returns the snapshots that can restore a cluster that does not respond, or that has had a `change`.
+///
+/// They are the last verified snapshot from before the change, and each held one. The newest is first.
+pub fn restore_candidates(
     saved: &[SavedSnapshot],
     cluster: ClusterId,
     change: Option<&ClusterChange>,
-    now: Timestamp,
-) -> Option<GoodSnapshot> {
-    let good = saved.iter().filter(|s| is_good(s, cluster, change));
-    let newest = good.clone().max_by_key(|s| s.taken_at)?;
-    let best = good.filter(|s| !is_emptied(s, saved)).max_by_key(|s| s.taken_at)?;
-    let mut copies = Vec::new();
-    if best != newest {
-        for (s, state) in [(newest, EMPTIED), (best, if best.hold.is_some() { HELD } else { "valid" })] {
-            let row = CopyRow::new(quoted_path(&s.path), s.metadata.as_ref().map(|m| m.revision), state);
-            copies.push(CopyRow { keys: s.keys_without_lease(), ..row.written_at(Some(s.taken_at), now) });
-        }
+) -> Vec<DataCopy> {
+    let last = saved.iter().filter(|s| is_good(s, cluster, change)).max_by_key(|s| s.taken_at);
+    let mut candidates = Vec::new();
+    for snapshot in saved.iter().filter(|s| !s.is_damaged) {
+        let revision = match (&snapshot.hold, &snapshot.metadata) {
+            (Some(hold), _) if hold.cluster_id == Some(cluster) => hold.revision,
+            (_, Some(metadata)) if Some(snapshot) == last => metadata.revision,
+            _ => continue,
+        };
+        candidates.push(DataCopy {
+            path: snapshot.path.clone(),
+            revision,
+            written_at: snapshot.taken_at,
+            kind: CopyKind::Snapshot,
+            is_current: change.is_none_or(|change| snapshot.taken_at <= change.after.at),
+            has_same_id: true,
+            is_verified: snapshot.is_verified(),
+            is_held: snapshot.hold.is_some(),
+            keys_without_lease: snapshot.keys_without_lease(),
+        });
     }
-    Some(GoodSnapshot { file: best.path.clone(), copies })
-}
-
-fn is_emptied(s: &SavedSnapshot, saved: &[SavedSnapshot]) -> bool {
-    let Some(keys) = s.keys_without_lease() else { return false };
-    is_emptied_copy(keys, s.hold.is_some(), held_keys(saved, s.taken_at, s.metadata.as_ref()))
+    candidates.sort_by_key(|copy| std::cmp::Reverse(copy.written_at));
+    candidates
 }
 
 fn is_good(s: &SavedSnapshot, cluster: ClusterId, change: Option<&ClusterChange>) -> bool {
@@ -288,8 +289,7 @@ pub fn last_snapshot<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::snapshot::{DataDrop, Hold};
-    use crate::testing::{healthy, listing, test_time};
+    use crate::testing::{healthy, hold, listing, test_time};
 
     #[test]
     fn journal_does_not_count_while_another_cluster_has_the_same_id() {
@@ -325,22 +325,17 @@ mod tests {
     }
 
     #[test]
-    fn emptied_snapshot_is_shown_and_not_chosen() {
-        for (keys, chosen, shown) in [(0, 1, &[0, 20][..]), (2, 1, &[2, 20]), (3, 0, &[])] {
-            let (cluster, mut saved) = (healthy(3).cluster_id.unwrap(), listing().snapshots);
+    fn held_snapshot_and_newer_one_are_both_candidates_whatever_their_keys() {
+        let cluster = healthy(3).cluster_id.unwrap();
+        let mut saved = listing().snapshots;
+        let paths = |saved: &[SavedSnapshot]| {
+            restore_candidates(saved, cluster, None).into_iter().map(|copy| copy.path).collect::<Vec<_>>()
+        };
+        assert_eq!(paths(&saved), [saved[0].path.clone()]);
+        saved[1].hold = Some(hold());
+        for keys in [0, 1_000_000] {
             saved[0].metadata.as_mut().unwrap().keys_without_lease = Some(keys);
-            saved[1].hold = Some(Hold {
-                sha256: String::new(),
-                size: Bytes(0),
-                cluster_id: Some(cluster),
-                cluster_name: cluster.short_name(),
-                drop_number: 1,
-                drop: DataDrop::Keys { before: 20, after: 0 },
-                keys_without_lease: Some(20),
-            });
-            let good = newest_good_snapshot(&saved, cluster, None, test_time()).unwrap();
-            assert_eq!(good.file, saved[chosen].path);
-            assert_eq!(good.copies.iter().filter_map(|row| row.keys).collect::<Vec<_>>(), shown);
+            assert_eq!(paths(&saved), [saved[0].path.clone(), saved[1].path.clone()]);
         }
     }
 

@@ -159,7 +159,8 @@ impl<'a> PlanBuilder<'a> {
         let file = directory.join(name.unwrap_or(&self.snapshot_name()));
         let path = shell_quoted(&file.display().to_string());
         let etcdctl = etcdctl_for_member(&self.input.view, id, &format!("snapshot save {path}"));
-        let action = StepAction::Snapshot { member: id, file, numbered: name.is_none(), verify };
+        let hold_policy = self.input.options.hold_policy;
+        let action = StepAction::Snapshot { member: id, file, numbered: name.is_none(), verify, hold_policy };
         let title = sentence!("save a snapshot of {}", source);
         let step = Step::new(action, title, etcdctl);
         self.plan.steps.push(Step { before: source.db_size(), ..step });

@@ -25,9 +25,9 @@ use crate::os::files::{self, directory_of};
 use crate::os::{Directory, PathRule};
 use crate::poll::PollHandle;
 use crate::snapshot::{
-    DirectoryError, DirectorySpace, LeafScanner, LeafSummaries, MIN_PARTIAL_FILE_AGE, MetadataMember,
-    NewSnapshot, Snapshot, SnapshotError, SnapshotMetadata, SnapshotOrigin, Verification, check_directory,
-    cluster_in_name, remove_partial_file, rename_part, verify_fast, verify_streamed,
+    DirectoryError, DirectorySpace, HoldPolicy, LeafScanner, LeafSummaries, MIN_PARTIAL_FILE_AGE,
+    MetadataMember, NewSnapshot, Snapshot, SnapshotError, SnapshotMetadata, SnapshotOrigin, Verification,
+    check_directory, cluster_in_name, remove_partial_file, rename_part, verify_fast, verify_streamed,
 };
 
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,6 +37,7 @@ pub(in crate::ops) struct SaveOptions {
     /// Whether the name gets the time and the revision of the snapshot.
     pub numbered: bool,
     pub verify: VerifyLevel,
+    pub hold_policy: HoldPolicy,
 }
 
 /// Saves a snapshot of `member`, which the connection leads to. The output has the path and a summary.
@@ -47,7 +48,7 @@ pub(in crate::ops) async fn send(
     options: SaveOptions,
 ) -> Result<StepStats, EtcdError> {
     let CallContext { connection, save: handle, progress, .. } = call;
-    let SaveOptions { file, numbered, verify } = options;
+    let SaveOptions { file, numbered, verify, hold_policy } = options;
     let view = call.poll.view();
     let m = view.member(member);
     let size = m.and_then(MemberView::db_size);
@@ -94,12 +95,12 @@ pub(in crate::ops) async fn send(
         revision: Revision(0),
         status: None,
         keys_without_lease: None,
-        drop_count: 0,
+        loss_count: 0,
         verified: Verification::Unknown,
         last_drill_at: None,
         is_after_change: view.alarming_change().is_some(),
     };
-    let options = SaveOptions { file, numbered, verify };
+    let options = SaveOptions { file, numbered, verify, hold_policy };
     let is_cancelled = Arc::clone(&handle.is_cancelled);
     let mut completed = Arc::clone(&handle.output).lock_owned().await;
     let poll = call.poll.clone();
@@ -214,7 +215,7 @@ fn with_revision(directory: &Directory, file: &Path, revision: Revision) -> Path
 fn finalize(
     part: &PartFile,
     poll: &PollHandle,
-    SaveOptions { file, numbered, verify }: SaveOptions,
+    SaveOptions { file, numbered, verify, hold_policy }: SaveOptions,
     mut metadata: SnapshotMetadata,
     summaries: Option<&LeafSummaries>,
     is_cancelled: &Arc<AtomicBool>,
@@ -254,7 +255,7 @@ fn finalize(
         let reason = format!("another process has replaced {}", part.path.display());
         return Err(EtcdError::LocalFile { reason });
     }
-    // A cancelled read would hide a drop.
+    // A cancelled read would hide a data loss.
     let snapshot = snapshot.without_cancellation();
     let new = NewSnapshot {
         file: &snapshot,
@@ -262,6 +263,7 @@ fn finalize(
         metadata: Some(metadata.clone()),
         keys_without_lease: metadata.keys_without_lease,
         origin: SnapshotOrigin::Member(&|| leader_revision(poll)),
+        hold_policy,
     };
     let report =
         rename_part(&part.directory, &part.path, &new).map_err(|e| disk_error("cannot name", file, &e))?;

@@ -18,7 +18,7 @@ fn snapshot(hours_ago: u64, cluster: u64, is_verified: bool) -> SavedSnapshot {
         last_drill_at: None,
         is_after_change: false,
         keys_without_lease: None,
-        drop_count: 0,
+        loss_count: 0,
         size: Bytes(0),
         cluster_id: Some(ClusterId(cluster)),
         cluster_name: None,

@@ -202,7 +202,7 @@ fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<S
         other => other.describe(),
     }];
     if let Some(held) = operation.held_snapshot() {
-        parts.push(sentence!("but {}", held.drop.to_string()));
+        parts.push(sentence!("but {}", held.loss.to_string()));
         parts.push(sentence!("the previous snapshot is held: {}", name_of(&held.file)));
     }
     if let Some(error) = &operation.journal_error {

@@ -1,11 +1,14 @@
-//! The rule for a drop: a new snapshot lacks data that the previous one of its cluster has.
+//! Detects a data loss: a new snapshot lacks data that the previous one of its cluster has.
+//!
+//! A data loss is another history, a revision that went back, or the loss of most keys without a lease.
+//! For example, 199 keys that fall to 99 are a data loss, and 21 keys that fall to 3 are not.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use crate::model::Revision;
-use crate::model::keys::revisions::{format_revision, has_lost_nine_tenths};
+use crate::model::keys::revisions::format_revision;
 use crate::model::units::thousands;
 use crate::snapshot::bbolt::file::Snapshot;
 use crate::snapshot::bbolt::lookup::{last_entry, value};
@@ -17,10 +20,10 @@ use crate::snapshot::contents::history::{
 /// A small cluster can lose half of its keys in ordinary work.
 const MIN_LOST_KEYS: u64 = 100;
 
-/// The evidence of a drop. `before` is from the previous snapshot, and `after` from the new one.
+/// The evidence of a data loss. `before` is from the previous snapshot, and `after` from the new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
-pub enum DataDrop {
+pub enum DataLoss {
     /// The snapshots have different writes for one revision.
     History { before: Revision, after: Revision },
     /// The revision went back, and no lag explains that.
@@ -29,17 +32,18 @@ pub enum DataDrop {
     Keys { before: u64, after: u64 },
 }
 
-impl DataDrop {
-    /// Compares two numbers of keys without a lease. An unknown number is no drop.
-    pub(super) fn from_keys(before: Option<u64>, after: Option<u64>) -> Option<Self> {
-        let (before, after) = before.zip(after)?;
-        let lost = before.checked_sub(after)?;
-        let is_drop = lost > after && lost >= MIN_LOST_KEYS || has_lost_nine_tenths(after, before);
-        is_drop.then_some(Self::Keys { before, after })
+impl DataLoss {
+    /// Compares two numbers of keys without a lease.
+    pub(super) const fn from_keys(before: u64, after: u64) -> Option<Self> {
+        let lost = before.saturating_sub(after);
+        let has_lost_half = lost > after && lost >= MIN_LOST_KEYS;
+        // Of fewer than ten keys, all must be gone.
+        let has_lost_nine_tenths = before > 0 && after <= before / 10;
+        if has_lost_half || has_lost_nine_tenths { Some(Self::Keys { before, after }) } else { None }
     }
 }
 
-impl fmt::Display for DataDrop {
+impl fmt::Display for DataLoss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::History { before, after } => write!(
@@ -117,23 +121,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn drop_needs_nine_tenths_of_the_keys_or_more_than_half_and_100() {
-        for (before, after, is_drop) in [
-            (Some(200), Some(100), false),
-            (Some(199), Some(99), true),
-            (Some(100), Some(11), false),
-            (Some(100), Some(10), true),
-            (Some(21), Some(3), false),
-            (Some(21), Some(2), true),
-            (Some(10), Some(1), true),
-            (Some(9), Some(1), false),
-            (Some(1), Some(0), true),
-            (Some(0), Some(0), false),
-            (Some(5), Some(900), false),
-            (None, Some(0), false),
-            (Some(900), None, false),
+    fn data_loss_needs_nine_tenths_of_the_keys_or_more_than_half_and_100() {
+        for (before, after, is_loss) in [
+            (200, 100, false),
+            (199, 99, true),
+            (100, 11, false),
+            (100, 10, true),
+            (21, 3, false),
+            (21, 2, true),
+            (10, 1, true),
+            (9, 1, false),
+            (1, 0, true),
+            (0, 0, false),
+            (5, 900, false),
         ] {
-            assert_eq!(DataDrop::from_keys(before, after).is_some(), is_drop, "{before:?} to {after:?}");
+            assert_eq!(DataLoss::from_keys(before, after).is_some(), is_loss, "{before} to {after}");
         }
     }
 }
