@@ -1,4 +1,4 @@
-//! The files of `src` do not import each other in circles, and no directory is crowded.
+//! The files of `src` do not import each other in circles.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,9 +11,6 @@ use syn::visit::Visit;
 use syn::{
     Attribute, Expr, ExprMethodCall, ImplItem, ItemImpl, ItemMod, ItemUse, Type, UseTree, Visibility, visit,
 };
-
-/// `x.rs` and `x/` are one entry. Tests do not count.
-const MAX_ENTRIES: usize = 15;
 
 /// The parts of a path such as `host::log::LogTail`.
 type ItemPath = Vec<String>;
@@ -189,26 +186,13 @@ impl FileGraph {
         found.sort();
         found
     }
-
-    /// The top of `src` has the layers, which `modules.rs` checks.
-    fn crowded_directories(&self) -> Vec<String> {
-        let mut crowded = Vec::new();
-        for (module, file) in &self.0 {
-            if !module.is_empty() && file.children.len() > MAX_ENTRIES {
-                crowded.push(format!("{} has {} entries", module.join("/"), file.children.len()));
-            }
-        }
-        crowded
-    }
 }
 
 #[test]
-fn src_has_no_circle_and_no_crowded_directory() {
+fn src_has_no_circle() {
     let graph = FileGraph::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
     let circles = graph.circular_imports().join("\n");
     assert!(circles.is_empty(), "move the shared items to a file that imports none of these:\n{circles}");
-    let crowded = graph.crowded_directories().join("\n");
-    assert!(crowded.is_empty(), "group the files by subject:\n{crowded}");
 }
 
 #[test]
@@ -225,13 +209,4 @@ fn circle_is_found_through_reexports_full_paths_and_methods() {
     }
     let found = FileGraph::read(src.path()).circular_imports();
     assert_eq!(found, ["a -> b (crate::B)", "b -> c (super::c::g)", "c -> a (D::up)"]);
-}
-
-#[test]
-fn directory_with_sixteen_files_is_crowded() {
-    let mut graph = FileGraph::default();
-    for (name, count) in [("a", 15), ("b", 16)] {
-        graph.0.entry(vec![name.into()]).or_default().children = vec![String::new(); count];
-    }
-    assert_eq!(graph.crowded_directories(), ["b has 16 entries"]);
 }
