@@ -48,7 +48,7 @@ impl LocalEtcd {
 
     /// Returns the next step for a full data disk. `None` unless a restore has left files there.
     pub fn advise_on_restore_directory(&self) -> Option<NextStep> {
-        let (path, size) = self.restore_directories.iter().max_by_key(|(_, size)| *size)?;
+        let (path, size) = self.restores.directories.iter().max_by_key(|(_, size)| *size)?;
         let path = quoted_path(path);
         let text = format!("move {path} ({size}, left by a restore) to another disk, or enlarge this one");
         Some(NextStep::from(text).then("delete nothing in member/"))

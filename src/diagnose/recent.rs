@@ -120,7 +120,7 @@ fn from_files(evidence: &ClusterEvidence) -> Vec<RecentEvent> {
     // A key changes together with its certificate.
     for file in report.files.iter().filter(|file| !matches!(file.role, FileRole::Key | FileRole::Generated)) {
         let Some(at) = file.changed_at else { continue };
-        if report.is_newer(file) || etcd.data_created_at.is_some_and(|created_at| at > created_at) {
+        if report.is_newer(file) || etcd.storage.created_at.is_some_and(|created_at| at > created_at) {
             events.push(RecentEvent::new(at, m.label(), format!("{} changed", file.path)));
         }
     }

@@ -97,9 +97,9 @@ impl HostPoller {
         evidence: &ClusterEvidence,
     ) -> Arc<HostValue<HostUsage>> {
         let hosts = self.readings().values().filter_map(|host| host.as_ref().clone().ok()).collect_vec();
-        let inspected = evidence.local_etcd.as_ref().and_then(|etcd| etcd.pid);
+        let inspected = evidence.local_etcd.as_ref().and_then(|etcd| etcd.pid());
         let members = hosts.iter().map(|host| host.pid).chain(inspected).collect_vec();
-        let data_dir = evidence.local_etcd.as_ref().and_then(|etcd| etcd.data_dir.clone());
+        let data_dir = evidence.local_etcd.as_ref().and_then(|etcd| etcd.storage.data_dir.clone());
         let stopped_dir = if hosts.is_empty() { data_dir } else { None };
         let disks = hosts.into_iter().flat_map(|host| host.disk).flat_map(|disk| disk.disks);
         let disks = disks.sorted_by(|a, b| a.number.cmp(&b.number)).dedup().collect_vec();

@@ -246,7 +246,7 @@ impl LocalPoller {
 
     /// Returns whether an etcd of this cluster answers at the peer URL of a member.
     pub(super) async fn answers_peers(&self, evidence: &ClusterEvidence, m: &MemberView) -> bool {
-        let credentials = evidence.local_etcd.as_ref().and_then(|etcd| etcd.peer_credentials.as_ref());
+        let credentials = evidence.local_etcd.as_ref().and_then(|etcd| etcd.peering.credentials.as_ref());
         let reply = self.options.survey.ask_peer_urls(&m.peer_urls, credentials).await;
         reply.is_some_and(|(cluster, members)| {
             Some(cluster) == evidence.cluster_id && members.len() == evidence.member_count()
@@ -255,7 +255,7 @@ impl LocalPoller {
 
     /// A new member with its old data or its old flags never joins, and has no client URL in the member list.
     async fn find_separate_new_members(&self, evidence: &ClusterEvidence) {
-        let credentials = evidence.local_etcd.as_ref().and_then(|etcd| etcd.peer_credentials.as_ref());
+        let credentials = evidence.local_etcd.as_ref().and_then(|etcd| etcd.peering.credentials.as_ref());
         let new = members_to_probe(evidence).filter(|m| m.state == MemberState::Unstarted);
         let separate = join_all(new.map(async |m| {
             let (cluster, members) = self.options.survey.ask_peer_urls(&m.peer_urls, credentials).await?;
@@ -322,7 +322,7 @@ impl LocalPoller {
                     let Some(repair) = &mut repair else { return };
                     repair.own.setup.installation.kind = etcd.installation.kind;
                     repair.merge_view(&evidence, etcd);
-                    self.options.survey.ask_peers(repair, etcd.peer_credentials.as_ref()).await;
+                    self.options.survey.ask_peers(repair, etcd.peering.credentials.as_ref()).await;
                     if evidence.has_only_stopped_member(etcd) {
                         self.options.survey.ask_for_health(repair).await;
                     }

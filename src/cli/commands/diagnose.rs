@@ -178,7 +178,7 @@ async fn options_without_tls(
     let poll = ClusterPoller::start(first);
     let view = poll.handle().inspect_host(poll.wait_complete(limit).await).await;
     let is_down = view.local_etcd.as_deref().is_some_and(|etcd| {
-        !etcd.has_process || view.row_of(etcd).is_some_and(|m| m.state == MemberState::Refused)
+        !etcd.has_process() || view.row_of(etcd).is_some_and(|m| m.state == MemberState::Refused)
     });
     if !is_down {
         return Err(error);

@@ -20,8 +20,8 @@ pub(super) fn describe_service(evidence: &ClusterEvidence, m: &MemberView, zone:
         let details = describe_units(etcd).into_iter().collect();
         let subject = RowSubject::Service {
             is_responding: m.state.is_responding(),
-            has_process: etcd.has_process,
-            unit: etcd.supervisor.as_ref().map(|unit| unit.state),
+            has_process: etcd.has_process(),
+            unit: etcd.supervisor().map(|unit| unit.state),
         };
         rows.push(HostRow { details, subject: Some(subject), ..row(m, &text) });
     } else if evidence.lacks_local_etcd
@@ -59,12 +59,12 @@ pub(super) fn describe_last_errors(
     if m.state.is_responding() {
         return section;
     }
-    for error in etcd.supervisor.iter().flat_map(|unit| &unit.errors) {
+    for error in etcd.supervisor().into_iter().flat_map(|unit| &unit.errors) {
         if entries.iter().all(|entry| !error.raw().contains(entry.text.raw())) {
             section.rows.push(row(m, error.raw()));
         }
     }
-    if section.rows.is_empty() && log.is_none() && !etcd.has_process && etcd.definition_error.is_none() {
+    if section.rows.is_empty() && log.is_none() && !etcd.has_process() && etcd.definition_error().is_none() {
         let places = etcd.installation.log_places().join(", ");
         section.rows.push(row(m, &format!("etcdtop has found no line of etcd in {places}")));
     }
@@ -87,7 +87,7 @@ fn describe_units(etcd: &LocalEtcd) -> Option<String> {
 /// systemd sends the same signal after a timeout, but then the unit has failed.
 fn find_clean_stop(etcd: &LocalEtcd) -> Option<Timestamp> {
     let log = etcd.log.as_ref().filter(|log| log.is_stopped)?;
-    if etcd.supervisor.as_ref().is_some_and(|unit| unit.state == UnitState::Failed) {
+    if etcd.supervisor().is_some_and(|unit| unit.state == UnitState::Failed) {
         return None;
     }
     let started_at = log.times_of(LogEvent::Started).next_back();
@@ -110,13 +110,13 @@ fn name_service(etcd: &LocalEtcd) -> String {
 
 fn describe_state(evidence: &ClusterEvidence, m: &MemberView, etcd: &LocalEtcd, zone: &TimeZone) -> String {
     let mut parts = Vec::new();
-    if m.state.is_responding() && etcd.blocker.is_none() {
+    if m.state.is_responding() && etcd.obstacles.blocker.is_none() {
         parts.push("running".to_owned());
         let started_at = m.metrics.as_ref().and_then(|metrics| metrics.started_at);
         parts.extend(started_at.map(|at| format!("started {}", format_time(at, evidence.at, zone))));
         parts.extend(evidence.known_host(m).map(|host| format!("pid {}", host.pid)));
         parts.extend(m.status.as_ref().map(|status| format!("etcd {}", status.version)));
-    } else if etcd.has_process {
+    } else if etcd.has_process() {
         parts.push("has a process".into());
         parts.extend(evidence.known_host(m).map(|host| format!("pid {} ({})", host.pid, host.state)));
     } else {
@@ -125,7 +125,7 @@ fn describe_state(evidence: &ClusterEvidence, m: &MemberView, etcd: &LocalEtcd, 
             None => "no process found".into(),
         });
         // systemd also calls a unit inactive that does not exist.
-        match &etcd.supervisor {
+        match etcd.supervisor() {
             Some(unit) if etcd.installation.unit.is_some() => {
                 parts.push(format!("the unit is {}", unit.state));
             }

@@ -79,8 +79,8 @@ pub(super) fn fold_outage(evidence: &ClusterEvidence, findings: &mut Vec<Finding
 pub(super) fn drop_needless_recovery(evidence: &ClusterEvidence, findings: &mut Vec<Finding>) {
     let Some((etcd, row)) = evidence.local_row() else { return };
     // In a crash loop, the next process can have locked the db, which then is not verified.
-    let is_intact = etcd.db_size.is_some()
-        && etcd.data.as_ref().is_some_and(|data| data.wal.is_some() && data.damage().is_none());
+    let is_intact = etcd.storage.db_size.is_some()
+        && etcd.storage.report.as_ref().is_some_and(|data| data.wal.is_some() && data.damage().is_none());
     let has_cause = findings.iter().any(|f| {
         f.layer == Some(Layer::Process)
             && f.life.is_lasting()

@@ -36,7 +36,9 @@ pub(super) fn add_settings(input: &Evidence<'_>, finding: &mut Finding) {
         }
     }
     if names.iter().any(|name| name == MEMORY_LIMIT) {
-        finding.observations.extend(etcd.db_size.map(|size| sentence!("the db size of {} is {size}", m)));
+        finding
+            .observations
+            .extend(etcd.storage.db_size.map(|size| sentence!("the db size of {} is {size}", m)));
     }
     finding.next = std::mem::take(&mut finding.next).map_parts(|part| match &part {
         Part::Flag(name) => {

@@ -24,7 +24,7 @@ fn member_row(evidence: &ClusterEvidence, m: &MemberView) -> CopyRow {
     }
     let mut state = String::from(if evidence.member_count() == 1 { "runs alone" } else { "runs" });
     let local = evidence.local_etcd_of(m);
-    if let Some(at) = local.and_then(|etcd| etcd.data_created_at) {
+    if let Some(at) = local.and_then(|etcd| etcd.storage.created_at) {
         state += &format!(", directory made {} ago", age(time_between(at, evidence.at)));
     }
     CopyRow { keys: key_count(m), ..CopyRow::new(m.label(), m.last_revision(), state) }

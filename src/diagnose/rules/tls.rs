@@ -122,7 +122,7 @@ fn certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
         f.settings.push("cert-file".into());
         f.add_evidence(format!("{}: valid until {}", certificate.subject, certificate.not_after));
     }
-    let of_peers = input.view.local_etcd.as_ref().and_then(|etcd| etcd.peer_authority.as_ref());
+    let of_peers = input.view.local_etcd.as_ref().and_then(|etcd| etcd.peering.authority.as_ref());
     for authority in known.clone().filter_map(|(_, c)| c.authority.as_ref()).chain(of_peers).unique() {
         let Some(end) = expiry(input, None, authority.not_after) else { continue };
         let name = format!("the CA certificate {}", authority.subject);

@@ -10,7 +10,7 @@ use crate::diagnose::incident::merge;
 use crate::diagnose::{Diagnoser, Finding, Layer, MemberKey, RuleId, Sources};
 use crate::model::MemberState::{Hung, NoLeader, Refused};
 use crate::model::Severity::{Critical, Note, Warning};
-use crate::model::host::local_etcd::LocalEtcd;
+use crate::model::host::local_etcd::{LocalEtcd, Peering};
 use crate::model::host::peer_probe::PortState::{Open, Unreachable};
 use crate::model::host::peer_probe::{CertificateState, PeerProbe, PortState};
 use crate::model::keys::{KeyGroup, SizeEstimate};
@@ -97,7 +97,8 @@ fn closed_peer_port_of_a_member_that_has_exited_is_no_cause() {
     let exit_error = Some(LogError { known: Some(Cause::PortInUse), quote: "".into() });
     let log = Some(LogReport { exit_error, ..LogReport::default() });
     let view = probed([HEALTHY, HEALTHY, Hung], [Open, Open, PortState::Refused], Some(2));
-    let etcd = LocalEtcd { log, listens_at_peer_url: true, ..LocalEtcd::default() };
+    let peering = Peering { listens_at_peer_url: true, ..Peering::default() };
+    let etcd = LocalEtcd { peering, log, ..LocalEtcd::default() };
     assert_eq!(rules(&diagnosed(&with_local(view, etcd))), [RuleId::LocalMemberDown]);
 }
 

@@ -12,7 +12,7 @@ use crate::diagnose::{Finding, RuleId, Sources};
 use crate::model::cluster::change::{ClusterChange, ClusterRecord};
 use crate::model::host::local_etcd::{
     CertificateFile, CertificateRole, DataReport, DbPosition, DeniedFile, FileRepair, LocalEtcd,
-    LocalRestore, OomKills, SupervisorReport, UnitState,
+    LocalRestore, Obstacles, OomKills, Restores, RunState, Storage, SupervisorReport, UnitState,
 };
 use crate::model::host::repair::{OwnData, OwnMember, PeerState, RepairEvidence};
 use crate::model::log::{Cause, LogError, LogEvent, LogReport};
@@ -40,7 +40,8 @@ pub(super) fn damaged_wal(member_count: usize) -> LocalEtcd {
     let db = Some(DbPosition { revision: Revision(9), applied: None, keys_without_lease: 8 });
     let data = DataReport { db, wal_damage: Some("wrong checksum".into()), ..DataReport::default() };
     let repair = Some(evidence(OwnData::DbOnly(Revision(9)), member_count));
-    LocalEtcd { data: Some(data), repair, ..LocalEtcd::default() }
+    let storage = Storage { report: Some(data), ..Storage::default() };
+    LocalEtcd { storage, repair, ..LocalEtcd::default() }
 }
 
 fn evidence(data: OwnData, member_count: usize) -> RepairEvidence {
@@ -83,8 +84,9 @@ fn restore_is_proven_by_the_cluster_id() {
 pub(super) fn restored(cluster_id: Option<ClusterId>) -> ClusterEvidence {
     let restore =
         Some(LocalRestore { id: "1".into(), at: test_time(), cluster_id, other_members: Vec::new() });
-    let restore_directories = vec![("/var/lib/etcd/restore-1".into(), Bytes(1 << 30))];
-    with_local(clean(), LocalEtcd { restore, restore_directories, ..LocalEtcd::default() })
+    let directories = vec![("/var/lib/etcd/restore-1".into(), Bytes(1 << 30))];
+    let restores = Restores { last: restore, interrupted: None, directories };
+    with_local(clean(), LocalEtcd { restores, ..LocalEtcd::default() })
 }
 
 #[test]
@@ -92,8 +94,9 @@ fn full_disk_names_the_directory_of_a_restore() {
     let known = classify_exit("no space left on device", "");
     let log =
         Some(LogReport { exit_error: Some(LogError { known, quote: "".into() }), ..LogReport::default() });
-    let restore_directories = vec![("/data/restore-1".into(), Bytes(1 << 30))];
-    let etcd = LocalEtcd { restore_directories, log, ..LocalEtcd::default() };
+    let directories = vec![("/data/restore-1".into(), Bytes(1 << 30))];
+    let restores = Restores { directories, ..Restores::default() };
+    let etcd = LocalEtcd { log, restores, ..LocalEtcd::default() };
     let view = with_local(with_state(clean(), 2, MemberState::Refused, "why"), etcd);
     assert!(first(&view, RuleId::LocalMemberDown).next.to_string().contains("/data/restore-1"));
 }
@@ -130,7 +133,8 @@ fn member_with_different_data_is_saved_and_can_be_kept() {
 
 #[test]
 fn deleted_db_is_critical_while_the_member_responds() {
-    let view = with_local(clean(), LocalEtcd { has_deleted_db: true, ..LocalEtcd::default() });
+    let state = RunState::Running { pid: None, has_deleted_db: true };
+    let view = with_local(clean(), LocalEtcd { state, ..LocalEtcd::default() });
     assert_eq!(first(&view, RuleId::DataDeleted).severity, Severity::Critical);
 }
 
@@ -146,7 +150,8 @@ fn last_learner_is_a_source_for_a_new_cluster() {
 fn wal_that_cannot_be_repaired_on_a_full_disk_needs_only_space() {
     let known = classify_exit("failed to repair WAL", "");
     let log = LogReport { exit_error: Some(LogError { known, quote: "".into() }), ..LogReport::default() };
-    let etcd = LocalEtcd { log: Some(log), disk_free: Some(Bytes(0)), ..LocalEtcd::default() };
+    let storage = Storage { disk_free: Some(Bytes(0)), ..Storage::default() };
+    let etcd = LocalEtcd { log: Some(log), storage, ..LocalEtcd::default() };
     let view = with_local(with_state(clean(), 2, MemberState::Refused, "why"), etcd);
     assert_eq!(
         Some(first(&view, RuleId::LocalMemberDown).next),
@@ -167,11 +172,9 @@ fn only_a_stopped_unit_without_errors_needs_a_start() {
         (UnitState::Failed, vec!["why".into()], &["journalctl -u a", "systemctl restart a"]),
     ] {
         let supervisor = Some(SupervisorReport { unit: "a".into(), state, errors, file: None });
+        let state = RunState::Down { supervisor, definition_error: None };
         let log = Some(LogReport { is_stopped: true, ..LogReport::default() });
-        assert_eq!(
-            next_while_down(LocalEtcd { log, supervisor, ..LocalEtcd::default() }).commands(),
-            commands
-        );
+        assert_eq!(next_while_down(LocalEtcd { state, log, ..LocalEtcd::default() }).commands(), commands);
     }
 }
 
@@ -193,10 +196,13 @@ fn error_has_the_files_and_the_spelling_of_this_host() {
         let exit_error = Some(LogError { known: classify_exit(message, ""), quote: message.into() });
         let mut etcd = LocalEtcd {
             log: Some(LogReport { exit_error, ..LogReport::default() }),
-            denied_file: Some(DeniedFile {
-                repair: vec![FileRepair::manual("chown a: /d")],
-                ..DeniedFile::default()
-            }),
+            obstacles: Obstacles {
+                denied_file: Some(DeniedFile {
+                    repair: vec![FileRepair::manual("chown a: /d")],
+                    ..DeniedFile::default()
+                }),
+                ..Obstacles::default()
+            },
             ..LocalEtcd::default()
         };
         etcd.settings.files.places.clone_from(&places);
@@ -213,7 +219,8 @@ fn kill_for_lack_of_memory_counts_only_if_the_log_ends_at_that_time() {
     let next = |minutes_before_the_end: u64| {
         let last_at = test_time() - std::time::Duration::from_secs(60 * minutes_before_the_end);
         let log = Some(LogReport { last_line_at: Some(test_time()), ..LogReport::default() });
-        let etcd = LocalEtcd { log, oom_kills: Some(OomKills { count: 1, last_at }), ..LocalEtcd::default() };
+        let obstacles = Obstacles { oom_kills: Some(OomKills { count: 1, last_at }), ..Obstacles::default() };
+        let etcd = LocalEtcd { obstacles, log, ..LocalEtcd::default() };
         first(&with_local(with_state(clean(), 2, MemberState::Refused, "why"), etcd), RuleId::LocalMemberDown)
             .next
     };
@@ -334,7 +341,8 @@ fn waiting_member_names_the_missing_voters() {
             peer.state = state;
             peer.record.is_learner = is_learner;
         }
-        let etcd = LocalEtcd { repair: Some(repair), has_process: true, ..LocalEtcd::default() };
+        let state = RunState::Running { pid: None, has_deleted_db: false };
+        let etcd = LocalEtcd { repair: Some(repair), state, ..LocalEtcd::default() };
         let mut view = with_local(with_state(leaderless(0), 2, MemberState::Starting, ""), etcd);
         view.members.drain(..2);
         first(&view, RuleId::Unreachable)
@@ -405,11 +413,14 @@ fn denied_file_explains_a_vague_error_only_if_that_has_its_path() {
         let exit_error = Some(LogError { known, quote: "cannot open /d/db".into() });
         let next = next_while_down(LocalEtcd {
             log: Some(LogReport { exit_error, ..LogReport::default() }),
-            denied_file: Some(DeniedFile {
-                path: path.into(),
-                repair: vec![FileRepair::manual("chown")],
-                ..DeniedFile::default()
-            }),
+            obstacles: Obstacles {
+                denied_file: Some(DeniedFile {
+                    path: path.into(),
+                    repair: vec![FileRepair::manual("chown")],
+                    ..DeniedFile::default()
+                }),
+                ..Obstacles::default()
+            },
             ..LocalEtcd::default()
         });
         assert_eq!(next.to_string().starts_with("chown"), path == "/d/db", "{next}");
@@ -418,7 +429,8 @@ fn denied_file_explains_a_vague_error_only_if_that_has_its_path() {
 
 #[test]
 fn invalid_manifest_needs_a_correction_and_no_start() {
-    let etcd = LocalEtcd { definition_error: Some("why".into()), ..LocalEtcd::default() };
+    let state = RunState::Down { supervisor: None, definition_error: Some("why".into()) };
+    let etcd = LocalEtcd { state, ..LocalEtcd::default() };
     insta::assert_snapshot!(next_while_down(etcd));
 }
 

@@ -8,7 +8,7 @@ use super::{clean, leaderless};
 use crate::advice::installation::Procedure;
 use crate::advice::installation::word_check::{assert_fit, foreign_words};
 use crate::diagnose::{Diagnoser, Finding, RULE_GROUPS, RuleId, Sources};
-use crate::model::host::local_etcd::LocalEtcd;
+use crate::model::host::local_etcd::{LocalEtcd, RunState};
 use crate::model::installation::InstallationKind;
 use crate::model::log::{Cause, LogError, LogReport};
 use crate::model::{ClusterEvidence, MemberState, Role};
@@ -42,10 +42,11 @@ fn each_member_state_has_the_words_of_its_kind_and_host() {
             remote.members[2].role = Role::Learner;
         }
         let id = remote.members[2].id;
+        let running = RunState::Running { pid: None, has_deleted_db: false };
         let local = [
             ClusterEvidence { members_at_own_address: Vec::from_iter(id), ..remote.clone() },
             with_local_etcd(remote.clone(), LocalEtcd::default()),
-            with_local_etcd(remote.clone(), LocalEtcd { has_process: true, ..LocalEtcd::default() }),
+            with_local_etcd(remote.clone(), LocalEtcd { state: running, ..LocalEtcd::default() }),
         ];
         for (view, is_local) in local.into_iter().map(|view| (view, true)).chain([(remote, false)]) {
             for finding in diagnosed(&with_kind(view, kind)) {

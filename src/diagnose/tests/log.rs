@@ -10,7 +10,7 @@ use crate::advice::causes::more_memory_advice;
 use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::{Finding, RuleId, Sources};
 use crate::model::Severity::{Critical, Note, Warning};
-use crate::model::host::local_etcd::{LocalEtcd, LocalRestore, OomKills};
+use crate::model::host::local_etcd::{LocalEtcd, LocalRestore, OomKills, Restores, RunState};
 use crate::model::log::LogEvent::{Failed, Ready, Started, Stopped};
 use crate::model::log::{Cause, LogError, LogEvent, LogReport, Tally, WarningGroup};
 use crate::model::member::MemberLog;
@@ -211,8 +211,9 @@ fn stop_for_a_restore_is_no_loop_even_if_the_kubelet_counts_it() {
         let restore =
             Some(LocalRestore { id: "1".into(), at: ago(at), cluster_id: None, other_members: Vec::new() });
         let (name, peer_urls) = (view.members[member].name.clone(), view.members[member].peer_urls.clone());
-        view.local_etcd =
-            Some(LocalEtcd { name, peer_urls, restore, has_process: true, ..LocalEtcd::default() }.into());
+        let restores = Restores { last: restore, ..Restores::default() };
+        let state = RunState::Running { pid: None, has_deleted_db: false };
+        view.local_etcd = Some(LocalEtcd { name, peer_urls, state, restores, ..LocalEtcd::default() }.into());
         let found = judge_in(view, log);
         assert_eq!(found.iter().any(|f| f.key.rule == RuleId::RestartLoop), is_loop, "{member}, {at}");
     }

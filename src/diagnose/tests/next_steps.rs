@@ -8,6 +8,7 @@ use crate::diagnose::evidence::Evidence;
 use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::rules::all_rules;
 use crate::diagnose::{Diagnoser, Finding, Sources};
+use crate::model::host::local_etcd::RunState;
 use crate::model::installation::InstallationKind;
 use crate::model::{ClusterEvidence, ConnectionFlags};
 
@@ -59,11 +60,13 @@ pub(super) fn with_kind(mut evidence: ClusterEvidence, kind: InstallationKind) -
     }
     if let Some(etcd) = evidence.local_etcd.as_mut().map(std::sync::Arc::make_mut) {
         etcd.installation = kind.into();
-        if kind.supervisor().0.is_none() {
-            etcd.supervisor = None;
-        }
-        if kind.layout().static_pod.is_none() {
-            etcd.definition_error = None;
+        if let RunState::Down { supervisor, definition_error } = &mut etcd.state {
+            if kind.supervisor().0.is_none() {
+                *supervisor = None;
+            }
+            if kind.layout().static_pod.is_none() {
+                *definition_error = None;
+            }
         }
         if let Some(repair) = &mut etcd.repair {
             repair.own.setup.installation = kind.into();

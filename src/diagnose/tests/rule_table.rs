@@ -15,7 +15,7 @@ use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::rules::all_rules;
 use crate::diagnose::{Finding, LatestSnapshot, MemberKey, RuleId, Sources};
 use crate::model::cluster::change::{ClusterChange, ClusterRecord};
-use crate::model::host::local_etcd::LocalEtcd;
+use crate::model::host::local_etcd::{LocalEtcd, RunState};
 use crate::model::host::peer_probe::{CertificateState, PortState};
 use crate::model::host::settings::TlsProblem;
 use crate::model::keys::{GroupSums, WriteCounts, WriteReport};
@@ -108,7 +108,8 @@ fn diagnose_case(rule: RuleId) -> Vec<Finding> {
         RuleId::CertificateExpires => expires_in(20),
         RuleId::ClusterChanged => emptied(),
         RuleId::DataDeleted => {
-            with_local(clean(), LocalEtcd { has_deleted_db: true, ..LocalEtcd::default() })
+            let state = RunState::Running { pid: None, has_deleted_db: true };
+            with_local(clean(), LocalEtcd { state, ..LocalEtcd::default() })
         }
         RuleId::DataDiffers => with_conflict(Conflict::RevisionsDiffer { member: None }),
         RuleId::DefragmentedTooOften => return super::defragmentations::watch_job(120, 1, 300).1.findings,

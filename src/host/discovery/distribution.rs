@@ -24,7 +24,7 @@ use crate::host::settings::setup::EtcdSetup;
 use crate::host::settings::static_pods::{find_manifest, read_manifest};
 use crate::host::settings::unit::{is_unit_enabled, unit_name};
 use crate::host::sockets::own_addresses;
-use crate::model::host::local_etcd::LocalEtcd;
+use crate::model::host::local_etcd::{LocalEtcd, RunState};
 use crate::model::installation::InstallationKind;
 use crate::model::{ClusterView, Endpoint};
 use crate::snapshot::{Snapshot, stored_members};
@@ -107,11 +107,14 @@ pub(crate) fn etcd_with_invalid_manifest(host: &HostFiles) -> Option<LocalEtcd> 
     let kind = InstallationKind::Kubeadm;
     let path = Path::new(MANIFEST_DIRECTORY).join(kind.layout().static_pod.as_ref()?.name);
     let error = PodManifest::parse(&path, &host.read(&path).ok()?).err()?;
-    stored_setups(host).all(|setup| Usage::read(host, &setup) == Usage::Package).then(|| LocalEtcd {
+    if stored_setups(host).any(|setup| Usage::read(host, &setup) != Usage::Package) {
+        return None;
+    }
+    Some(LocalEtcd {
         name: host.host_name.as_str().into(),
         client_url: Endpoint::parse(DEFAULT_CLIENT_URL).ok(),
         installation: kind.into(),
-        definition_error: Some(error.to_string().into()),
+        state: RunState::Down { supervisor: None, definition_error: Some(error.to_string().into()) },
         ..LocalEtcd::default()
     })
 }
@@ -131,8 +134,10 @@ pub(crate) fn etcd_with_invalid_unit(host: &HostFiles, now: Timestamp) -> Option
         name: host.host_name.as_str().into(),
         client_url: Endpoint::parse(DEFAULT_CLIENT_URL).ok(),
         installation: setup.installation(),
-        supervisor: read_supervisor(host, &setup, now),
-        definition_error: Some(error.to_string().into()),
+        state: RunState::Down {
+            supervisor: read_supervisor(host, &setup, now),
+            definition_error: Some(error.to_string().into()),
+        },
         ..LocalEtcd::default()
     })
 }

@@ -170,7 +170,7 @@ pub(super) fn explain_unseen_wal(host: &HostFiles, db: &Path, wal: &Path, etcd: 
     ) && let Some(denied) = denied_wal(host, db, wal)
     {
         error.known = Some(Cause::NoPermission);
-        etcd.denied_file.get_or_insert(denied);
+        etcd.obstacles.denied_file.get_or_insert(denied);
     }
 }
 

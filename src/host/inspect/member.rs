@@ -1,7 +1,22 @@
 //! Puts the evidence about the member of this host together in a [`LocalEtcd`].
+//!
+//! A member *has started* if it responds, or if its process is older than 10 s. The checks depend on that:
+//!
+//! | evidence | is read |
+//! |---|---|
+//! | settings, certificates, free space, earlier restores | always |
+//! | the log | if the member is not healthy |
+//! | the exit error in that log, permissions, mounts, OOM kills | if it has not started |
+//! | the contents of WAL and db | if it has not started, and its log shows no clean stop |
+//! | the evidence for a repair | if the member or the cluster has a problem, or may get one |
+//!
+//! If a path of the member is on a mount that hangs, only the log is read.
+//!
+//! For example, a member has had a process for a minute, and does not respond. Its log is read, but an exit
+//! error in it is of an earlier process, and is dropped. Its WAL and db are not verified.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -32,14 +47,15 @@ use crate::host::process::procfs::HostProcess;
 use crate::host::process::record::SeenProcess;
 use crate::host::process::search::process_of;
 use crate::host::process::trust::etcd_processes;
-use crate::host::settings::container::Container;
 use crate::host::settings::reader::is_literal;
 use crate::host::settings::setup::EtcdSetup;
 use crate::host::settings::static_pods::StaticPods;
 use crate::host::settings::unit::member_units;
-use crate::model::host::local_etcd::{LocalEtcd, LocalRestore};
+use crate::model::host::local_etcd::{LocalEtcd, LocalRestore, RunState};
+use crate::model::host::repair::RepairEvidence;
+use crate::model::log::Cause;
 use crate::model::units::time_between;
-use crate::model::{Bytes, ClusterEvidence, MemberState, UntrustedText};
+use crate::model::{Bytes, ClusterEvidence, MemberState, MemberView, UntrustedText};
 use crate::os::IS_LINUX;
 
 /// Nearly all errors of a start come within this time.
@@ -76,7 +92,10 @@ pub fn inspect_host(
     let Some(member) = search.find(&processes, last_process) else {
         let mut etcd = etcd_with_invalid_unit(host, evidence.at)?;
         etcd.settings.files = report_invalid_unit(host);
-        return (is_found_here && processes.is_empty() && is_down(evidence, &etcd)).then_some(etcd);
+        if !is_found_here || !processes.is_empty() || !is_down(evidence, &etcd) {
+            return None;
+        }
+        return Some(etcd);
     };
     let host = host.with_unit(member.setup.unit.clone());
     // The user of a second unit is trusted only for the member of that unit.
@@ -101,101 +120,179 @@ fn inspect_member(
     }
     let process = process_of(host, &setup, processes);
     let process = process.as_ref();
-    let has_started = row.state.is_responding() || process.is_some_and(|p| p.age() > START_TIME);
-    etcd.has_process = process.is_some();
-    etcd.pid = process.map(|process| process.pid);
+    if let Some(process) = process {
+        etcd.state = RunState::Running { pid: Some(process.pid), has_deleted_db: false };
+    }
     etcd.units = member_units(host).map(|unit| unit.name).collect();
     // A file that was skipped must not count as missing.
-    etcd.hung_file = find_hung_file(host, &setup);
-    if etcd.hung_file.is_some() {
+    etcd.obstacles.hung_file = find_hung_file(host, &setup);
+    if etcd.obstacles.hung_file.is_some() {
         etcd.log = read_setup_log(host, &setup).map(without_exit);
         return Some(etcd);
     }
-    let tls = MemberTls { host, setup: &setup };
-    etcd.certificates = tls.certificates();
-    etcd.peer_authority = tls.peer_authority();
-    etcd.settings = settings_report(host, &setup, process, row);
+
+    let has_started = row.state.is_responding() || process.is_some_and(|p| p.age() > START_TIME);
+    let inspection = Inspection { host, evidence, setup: &setup, row, process, has_started };
+    inspection.read_settings(&mut etcd);
     if !has_started {
-        etcd.unmounted_files = unmounted_files(host, &setup);
-        etcd.denied_file = denied_file(host, &setup);
-        if process.is_none() {
-            etcd.supervisor = read_supervisor(host, &setup, evidence.at);
-        }
+        inspection.check_start_conditions(&mut etcd);
     }
-    let data = DataDir::from_setup(host, &setup);
-    let file_times =
-        data.as_ref().map(|data| DataFileTimes::read(&data.database(), &wal_directory(host, &setup, data)));
+    let paths = DataPaths::read(host, &setup);
     if !row.state.is_healthy() {
-        etcd.log = read_setup_log(host, &setup);
-        if let Some(log) = &etcd.log
-            && !row.state.is_responding()
-        {
-            etcd.blocker = find_blocker(host, &setup, log);
-        }
-        if has_started {
-            etcd.log = etcd.log.map(without_exit);
-        } else {
-            etcd.oom_kills =
-                setup.container.as_ref().map_or_else(|| read_oom_kills(host), Container::oom_kills);
-        }
+        inspection.read_log(&mut etcd);
     }
     // A process that fails our handshake is not in a crash loop.
     if !has_started && row.state != MemberState::Tls {
-        let wal = data.as_ref().map(|data| wal_directory(host, &setup, data));
-        etcd.settings.files.baseline = find_baseline(etcd.log.as_ref(), wal.as_deref());
+        let wal = paths.as_ref().map(|paths| paths.wal.as_path());
+        etcd.settings.files.baseline = find_baseline(etcd.log.as_ref(), wal);
     }
-    if etcd.blocker.is_none() && (row.state.is_responding() || row.separate.is_some()) {
-        etcd.blocker = find_other_etcd(host, &setup, evidence.alarming_change().is_some());
+    if etcd.obstacles.blocker.is_none() && (row.state.is_responding() || row.separate.is_some()) {
+        etcd.obstacles.blocker = find_other_etcd(host, &setup, evidence.alarming_change().is_some());
     }
-    let Some((data, file_times)) = data.zip(file_times) else {
-        return Some(with_error_context(host, &setup, etcd));
-    };
-    let wal = wal_directory(host, &setup, &data);
-    explain_unseen_wal(host, &data.database(), &wal, &mut etcd);
-    let created = data.member().metadata().and_then(|directory| directory.created());
-    etcd.data_created_at = created.ok().and_then(|at| at.try_into().ok());
-    etcd.db_size = data.database().metadata().ok().map(|stat| Bytes(stat.len()));
-    etcd.disk_free = [&data.path, &wal].into_iter().filter_map(|path| free_space(path)).min();
-    etcd.lacks_inodes = [&data.path, &wal].into_iter().any(|path| lacks_inodes(path));
-    etcd.has_deleted_db =
-        process.is_some() && !data.database().exists() && data.has_etcd_with_deleted_database();
-    etcd.restore_directories = data.restore_directories();
-    read_last_restore(&data, &mut etcd, evidence.at);
-    let pods = StaticPods::on_host(host);
-    if pods.has_stopped_pods() || !has_started {
-        etcd.interrupted_restore = data.interrupted_restore(&pods);
-    }
-    if !has_started && !etcd.log.as_ref().is_some_and(|log| log.is_stopped) {
-        etcd.data = Some(reader.read(&data.database(), &wal));
-    }
-    // A learner still reports a leader that is dead.
-    let is_cluster_broken = evidence.outage().is_some() || evidence.alarming_change().is_some();
-    let has_problem = !row.state.is_healthy() || row.learner || is_cluster_broken;
-    let may_be_split = evidence.member_count() == 1 && etcd.initial_peer_urls.len() > etcd.peer_urls.len();
-    // After a restore, the members of the old cluster may start again.
-    if has_problem || may_be_split || !etcd.restore_directories.is_empty() {
-        let files = MemberFiles {
-            data: &data,
-            wal: &wal,
-            setup: Some(&setup),
-            report: etcd.data.as_ref(),
-            is_copy_needed: evidence.leader.is_none() || evidence.change.is_some(),
-        };
-        let mut repair = read_repair_evidence(host, files, &memory(is_default), reader);
-        repair.own.setup.is_default = is_default;
-        etcd.old_peer_url = old_peer_url(&setup, &etcd, &repair.own.peer_urls);
-        if let Some(log) = &mut etcd.log {
-            let changed_at = settings_changed_at(host).filter(|at| !etcd.has_process && *at <= evidence.at);
-            if etcd.has_process || row.state == MemberState::Unstarted {
-                forget_removal(log, &file_times);
-            }
-            forget_error_of_former_files(log, &file_times);
-            forget_old_error(log, repair.own.data, changed_at, evidence.at);
-            apply_exit_error(log, &mut repair);
+    if let Some(paths) = &paths {
+        inspection.read_data(paths, &mut etcd, reader);
+        if inspection.may_need_repair(&etcd) {
+            let mut repair = inspection.read_repair_evidence(paths, &etcd, &memory(is_default), reader);
+            repair.own.setup.is_default = is_default;
+            etcd.peering.old_url = old_peer_url(&setup, &etcd, &repair.own.peer_urls);
+            inspection.reconcile_exit_error(paths, &mut etcd, &mut repair);
+            etcd.repair = Some(repair);
         }
-        etcd.repair = Some(repair);
     }
     Some(with_error_context(host, &setup, etcd))
+}
+
+struct DataPaths {
+    data: DataDir,
+    wal: PathBuf,
+    file_times: DataFileTimes,
+}
+
+impl DataPaths {
+    fn read(host: &HostFiles, setup: &EtcdSetup) -> Option<Self> {
+        let data = DataDir::from_setup(host, setup)?;
+        let wal = wal_directory(host, setup, &data);
+        let file_times = DataFileTimes::read(&data.database(), &wal);
+        Some(Self { data, wal, file_times })
+    }
+}
+
+struct Inspection<'a> {
+    host: &'a HostFiles,
+    evidence: &'a ClusterEvidence,
+    setup: &'a EtcdSetup,
+    row: &'a MemberView,
+    process: Option<&'a HostProcess>,
+    has_started: bool,
+}
+
+impl Inspection<'_> {
+    fn read_settings(&self, etcd: &mut LocalEtcd) {
+        let tls = MemberTls { host: self.host, setup: self.setup };
+        etcd.certificates = tls.certificates();
+        etcd.peering.authority = tls.peer_authority();
+        etcd.settings = settings_report(self.host, self.setup, self.process, self.row);
+    }
+
+    fn check_start_conditions(&self, etcd: &mut LocalEtcd) {
+        etcd.obstacles.unmounted_files = unmounted_files(self.host, self.setup);
+        etcd.obstacles.denied_file = denied_file(self.host, self.setup);
+        if let RunState::Down { supervisor, .. } = &mut etcd.state {
+            *supervisor = read_supervisor(self.host, self.setup, self.evidence.at);
+        }
+    }
+
+    fn read_log(&self, etcd: &mut LocalEtcd) {
+        let log = read_setup_log(self.host, self.setup);
+        if let Some(log) = &log
+            && !self.row.state.is_responding()
+        {
+            etcd.obstacles.blocker = find_blocker(self.host, self.setup, log);
+        }
+        if self.has_started {
+            etcd.log = log.map(without_exit);
+            return;
+        }
+        etcd.log = log;
+        etcd.obstacles.oom_kills = match &self.setup.container {
+            Some(container) => container.oom_kills(),
+            None => read_oom_kills(self.host),
+        };
+    }
+
+    fn read_data(&self, paths: &DataPaths, etcd: &mut LocalEtcd, reader: &mut DataReader) {
+        let DataPaths { data, wal, .. } = paths;
+        let db = data.database();
+        explain_unseen_wal(self.host, &db, wal, etcd);
+
+        let created = data.member().metadata().and_then(|directory| directory.created());
+        etcd.storage.created_at = created.ok().and_then(|at| at.try_into().ok());
+        etcd.storage.db_size = db.metadata().ok().map(|stat| Bytes(stat.len()));
+        etcd.storage.disk_free = free_space(&data.path).into_iter().chain(free_space(wal)).min();
+        etcd.storage.lacks_inodes = lacks_inodes(&data.path) || lacks_inodes(wal);
+        if let RunState::Running { has_deleted_db, .. } = &mut etcd.state {
+            *has_deleted_db = !db.exists() && data.has_etcd_with_deleted_database();
+        }
+
+        etcd.restores.directories = data.restore_directories();
+        read_last_restore(data, etcd, self.evidence.at);
+        let pods = StaticPods::on_host(self.host);
+        if pods.has_stopped_pods() || !self.has_started {
+            etcd.restores.interrupted = data.interrupted_restore(&pods);
+        }
+
+        let is_stopped = etcd.log.as_ref().is_some_and(|log| log.is_stopped);
+        if !self.has_started && !is_stopped {
+            etcd.storage.report = Some(reader.read(&db, wal));
+        }
+    }
+
+    fn may_need_repair(&self, etcd: &LocalEtcd) -> bool {
+        // A learner still reports a leader that is dead.
+        if !self.row.state.is_healthy() || self.row.learner {
+            return true;
+        }
+        if self.evidence.outage().is_some() || self.evidence.alarming_change().is_some() {
+            return true;
+        }
+        // After a restore, the members of the old cluster may start again.
+        if !etcd.restores.directories.is_empty() {
+            return true;
+        }
+        // A member that is alone, although its settings name peers, may have split from them.
+        self.evidence.member_count() == 1 && etcd.peering.initial_urls.len() > etcd.peer_urls.len()
+    }
+
+    fn read_repair_evidence(
+        &self,
+        paths: &DataPaths,
+        etcd: &LocalEtcd,
+        memory: &RememberedState,
+        reader: &mut DataReader,
+    ) -> RepairEvidence {
+        let files = MemberFiles {
+            data: &paths.data,
+            wal: &paths.wal,
+            setup: Some(self.setup),
+            report: etcd.storage.report.as_ref(),
+            is_copy_needed: self.evidence.leader.is_none() || self.evidence.change.is_some(),
+        };
+        read_repair_evidence(self.host, files, memory, reader)
+    }
+
+    /// Drops an exit error that no longer applies. An error that remains corrects `repair`.
+    fn reconcile_exit_error(&self, paths: &DataPaths, etcd: &mut LocalEtcd, repair: &mut RepairEvidence) {
+        let has_process = self.process.is_some();
+        let now = self.evidence.at;
+        let Some(log) = &mut etcd.log else { return };
+        if has_process || self.row.state == MemberState::Unstarted {
+            forget_removal(log, &paths.file_times);
+        }
+        forget_error_of_former_files(log, &paths.file_times);
+        let changed_at = if has_process { None } else { settings_changed_at(self.host) };
+        forget_old_error(log, repair.own.data, changed_at.filter(|at| *at <= now), now);
+        apply_exit_error(log, repair);
+    }
 }
 
 fn find_hung_file(host: &HostFiles, setup: &EtcdSetup) -> Option<UntrustedText> {
@@ -205,15 +302,19 @@ fn find_hung_file(host: &HostFiles, setup: &EtcdSetup) -> Option<UntrustedText> 
         let data = DataDir { path };
         paths.extend([data.database(), data.wal()]);
     }
-    paths.iter().find_map(|path| Some(with_path(path, &host.checked_path(path).err()?).to_string().into()))
+    for path in &paths {
+        if let Err(error) = host.checked_path(path) {
+            return Some(with_path(path, &error).to_string().into());
+        }
+    }
+    None
 }
 
 /// Returns the first of the peer URLs in the db, if etcd serves none of them.
 fn old_peer_url(setup: &EtcdSetup, etcd: &LocalEtcd, stored: &[UntrustedText]) -> Option<UntrustedText> {
-    let is_served = stored
-        .iter()
-        .any(|url| etcd.peer_urls.contains(url) || setup.listens_at(url.raw()) && !etcd.has_left(url));
-    if is_served || !setup.peer_urls().all(is_literal) {
+    let is_advertised = stored.iter().any(|url| etcd.peer_urls.contains(url));
+    let has_listener = stored.iter().any(|url| setup.listens_at(url.raw()) && !etcd.has_left(url));
+    if is_advertised || has_listener || !setup.peer_urls().all(is_literal) {
         return None;
     }
     stored.first().cloned()
@@ -226,12 +327,13 @@ fn read_last_restore(data: &DataDir, etcd: &mut LocalEtcd, now: Timestamp) {
         let cluster_id = start.as_ref().and_then(|start| start.cluster_id);
         let others = start.into_iter().flat_map(|start| start.other_members);
         let other_members = others.map(|(name, arguments)| (name.into(), arguments.into())).collect();
-        etcd.restore = Some(LocalRestore { id: id.into(), at, cluster_id, other_members });
+        etcd.restores.last = Some(LocalRestore { id: id.into(), at, cluster_id, other_members });
     }
     // An older error is about the data before the restore, unless it is an error of the host.
     let Some(log) = &mut etcd.log else { return };
-    let known = exit_cause(log);
-    if log.last_line_at.is_some_and(|last| last < at) && known.is_none_or(|cause| !cause.rules_out_damage()) {
+    let is_older = log.last_line_at.is_some_and(|last| last < at);
+    let is_error_of_host = exit_cause(log).is_some_and(Cause::rules_out_damage);
+    if is_older && !is_error_of_host {
         log.exit_error = None;
         log.join_error = None;
         log.is_stopped = true;
@@ -247,10 +349,13 @@ pub fn inspect_files(data_dir: Option<&Path>, wal_dir: Option<&Path>) -> io::Res
     if let Some(path) = data_dir {
         let data = DataDir { path: std::path::absolute(path)? };
         data.member().read_dir().map_err(|e| with_path(&data.member(), &e))?;
-        etcd.has_process = data.is_database_open().map_err(|e| with_path(&data.database(), &e))?;
-        let wal = wal_dir.map_or_else(|| data.wal(), Path::to_owned);
-        etcd.data = (!etcd.has_process).then(|| DataReader::default().read(&data.database(), &wal));
-        etcd.data_dir = Some(data.path);
+        if data.is_database_open().map_err(|e| with_path(&data.database(), &e))? {
+            etcd.state = RunState::Running { pid: None, has_deleted_db: false };
+        } else {
+            let wal = wal_dir.map_or(data.wal(), Path::to_owned);
+            etcd.storage.report = Some(DataReader::default().read(&data.database(), &wal));
+        }
+        etcd.storage.data_dir = Some(data.path);
     }
     Ok(etcd)
 }

@@ -40,7 +40,7 @@ pub struct SeenProcess {
 impl SeenProcess {
     /// Returns `None` unless `etcd` runs as a plain process.
     pub fn find(host: &HostFiles, etcd: &LocalEtcd) -> Option<Self> {
-        if etcd.installation.kind != InstallationKind::Process || !etcd.has_process {
+        if etcd.installation.kind != InstallationKind::Process || !etcd.has_process() {
             return None;
         }
         let mut servers = etcd_processes(host).into_iter().filter(HostProcess::is_lasting_server);

@@ -7,7 +7,7 @@ use super::container::Container;
 use super::manifest::PodManifest;
 use super::reader::{DEFAULT_CLIENT_URL, EtcdSettings};
 use crate::host::sockets::is_own_address;
-use crate::model::host::local_etcd::{LocalEtcd, PeerCredentials};
+use crate::model::host::local_etcd::{LocalEtcd, Obstacles, PeerCredentials, Peering, Storage};
 use crate::model::host::settings::{DEFAULT_PEER_URL, covers, is_true};
 use crate::model::installation::{Installation, InstallationKind, LocalContainer};
 use crate::model::membership::MemberRecord;
@@ -95,14 +95,20 @@ impl EtcdSetup {
             client_url,
             name: self.name().into(),
             peer_urls: self.peer_urls().map(Into::into).collect(),
-            initial_peer_urls: self.settings.initial_cluster().map(|(_, url)| url.into()).collect(),
             installation: self.installation(),
-            has_force_new_cluster: self.has_force_new_cluster(),
-            listens_at_peer_url: self.peer_urls().any(|url| self.listens_at(url)),
-            peer_credentials: self.peer_credentials(),
             containers: self.containers.clone(),
-            container_problem: self.container.as_ref().and_then(Container::problem),
-            data_dir: self.path("data-dir"),
+            has_force_new_cluster: self.has_force_new_cluster(),
+            peering: Peering {
+                initial_urls: self.settings.initial_cluster().map(|(_, url)| url.into()).collect(),
+                listens_at_peer_url: self.peer_urls().any(|url| self.listens_at(url)),
+                credentials: self.peer_credentials(),
+                ..Peering::default()
+            },
+            obstacles: Obstacles {
+                container_problem: self.container.as_ref().and_then(Container::problem),
+                ..Obstacles::default()
+            },
+            storage: Storage { data_dir: self.path("data-dir"), ..Storage::default() },
             ..LocalEtcd::default()
         }
     }

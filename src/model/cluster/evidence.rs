@@ -144,7 +144,7 @@ impl ClusterEvidence {
     /// Returns whether the member runs on this host, or should run here.
     pub fn is_local(&self, m: &MemberView) -> bool {
         self.known_host(m).is_some()
-            || self.local_etcd_of(m).is_some_and(|etcd| etcd.pid.is_some() || !m.state.is_responding())
+            || self.local_etcd_of(m).is_some_and(|etcd| etcd.pid().is_some() || !m.state.is_responding())
     }
 
     /// Returns what the programs of this host use. `None` for a member on another host.
@@ -195,7 +195,7 @@ impl ClusterEvidence {
     /// Returns the process that keeps the etcd of this host from starting.
     /// It can be another etcd, which responds in its place.
     pub(crate) fn blocker(&self) -> Option<&BlockingProcess> {
-        self.local_etcd.as_ref()?.blocker.as_ref()
+        self.local_etcd.as_ref()?.obstacles.blocker.as_ref()
     }
 
     /// Returns a change that the user has not accepted yet.

@@ -120,7 +120,7 @@ impl RepairEvidence {
     pub fn merge_view(&mut self, view: &ClusterView, etcd: &LocalEtcd) {
         let own_row = view.row_of(etcd);
         // Another etcd responds at the endpoint of this member.
-        if etcd.blocker.is_some() && own_row.is_some_and(|m| m.state.is_responding()) {
+        if etcd.obstacles.blocker.is_some() && own_row.is_some_and(|m| m.state.is_responding()) {
             return;
         }
         let members: Vec<_> = view.members.iter().filter_map(MemberView::record).collect();

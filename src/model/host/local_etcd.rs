@@ -14,71 +14,122 @@ use crate::model::{Bytes, ClusterId, Endpoint, MemberId, RaftIndex, Revision, Te
 
 /// Settings, files and log of the etcd of this host, running or not.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[allow(clippy::struct_excessive_bools)] // independent facts
 pub struct LocalEtcd {
     pub name: UntrustedText,
     pub peer_urls: Vec<UntrustedText>,
-    /// URLs in `--initial-cluster`.
-    pub initial_peer_urls: Vec<UntrustedText>,
     /// `None` if the user has selected the cluster, and the same URL could lead into a tunnel.
     pub client_url: Option<Endpoint>,
     /// Only its listen URL ties it to the cluster. That counts until a member responds.
     pub is_found_by_endpoint: bool,
+
     pub installation: Installation,
     /// All units of this host that run an etcd, without `.service`.
     pub units: Vec<String>,
-    pub has_force_new_cluster: bool,
+    /// The containers of all members on this host. Empty unless this etcd has one.
+    pub containers: Vec<LocalContainer>,
+
     pub settings: SettingsReport,
-    pub has_process: bool,
-    /// `None` without a process, and for files that the user has named.
-    pub pid: Option<u32>,
-    /// `None` while the member responds.
+    pub has_force_new_cluster: bool,
+    pub certificates: Vec<CertificateFile>,
+    pub peering: Peering,
+
+    pub state: RunState,
+    pub obstacles: Obstacles,
+    /// `None` if no log was read.
+    pub log: Option<LogReport>,
+    /// One line of facts from this host for each path and address in the logged error.
+    pub error_context: Vec<UntrustedText>,
+
+    pub storage: Storage,
+    pub restores: Restores,
+    /// `None` while nothing needs a repair, and for files that the user has named.
+    pub repair: Option<RepairEvidence>,
+}
+
+/// Whether this host has a process of the member.
+#[derive(Clone, Debug, PartialEq)]
+pub enum RunState {
+    /// The member has a process. It may still not respond: it can hang, wait for its peers, or be in a
+    /// crash loop.
+    Running {
+        /// `None` for files that the user has named.
+        pid: Option<u32>,
+        /// Whether only the process still has the db.
+        has_deleted_db: bool,
+    },
+    /// etcdtop has found no process of the member.
+    Down {
+        /// `None` if no unit starts etcd, or if the member responds nevertheless.
+        supervisor: Option<SupervisorReport>,
+        /// Why its manifest or a file of its unit cannot be used, with the path. Its settings are unknown then.
+        definition_error: Option<UntrustedText>,
+    },
+}
+
+impl Default for RunState {
+    fn default() -> Self {
+        Self::Down { supervisor: None, definition_error: None }
+    }
+}
+
+/// Facts about the host that can keep the member from serving.
+///
+/// They do not depend on [`RunState`]: a member in a crash loop has a process at times, and so does a member
+/// that waits for a lock, or whose container is paused.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Obstacles {
+    /// If this is set and the row of the member responds, the response comes from the blocker.
     pub blocker: Option<BlockingProcess>,
+    pub container_problem: Option<ContainerProblem>,
+    /// One of its paths, and the mount that hangs there. None of its files was checked then.
+    pub hung_file: Option<UntrustedText>,
+    /// Empty once the member has started.
+    pub unmounted_files: Vec<UnmountedFile>,
+    /// `None` once the member has started.
+    pub denied_file: Option<DeniedFile>,
+    /// `None` once the member has started.
+    pub oom_kills: Option<OomKills>,
+}
+
+/// How the member and its peers reach each other.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Peering {
+    /// URLs in `--initial-cluster`.
+    pub initial_urls: Vec<UntrustedText>,
     /// Whether `--listen-peer-urls` covers its peer URL.
     pub listens_at_peer_url: bool,
     /// The peer URL in its db, if its settings no longer have that address.
-    pub old_peer_url: Option<UntrustedText>,
-    /// Whether only the running process still has the db.
-    pub has_deleted_db: bool,
+    pub old_url: Option<UntrustedText>,
+    pub credentials: Option<PeerCredentials>,
+    /// The issuer of the peer certificate. A member that waits for its peers shows it in no handshake.
+    pub authority: Option<CertificateAuthority>,
+}
+
+/// The data directory of the member, and the disks below it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Storage {
     /// Path on the host, which can differ from that in a container.
     pub data_dir: Option<PathBuf>,
     /// The size of the db file at the time of the inspection.
     pub db_size: Option<Bytes>,
     /// `None` if the file system does not store this time.
-    pub data_created_at: Option<Timestamp>,
+    pub created_at: Option<Timestamp>,
     /// The disks of the data directory and of the WAL have at least this much free space.
     pub disk_free: Option<Bytes>,
     /// Whether one of these disks has no free inode.
     pub lacks_inodes: bool,
-    /// Set if etcdtop has restored the data within the last days.
-    pub restore: Option<LocalRestore>,
-    pub interrupted_restore: Option<InterruptedRestore>,
-    /// The directories `restore-ID` in the data directory, with their sizes.
-    pub restore_directories: Vec<(PathBuf, Bytes)>,
-    /// `None` while nothing needs a repair, and for files that the user has named.
-    pub repair: Option<RepairEvidence>,
-    pub peer_credentials: Option<PeerCredentials>,
-    /// `None` if no log was read.
-    pub log: Option<LogReport>,
     /// `None` if the files were not read, for example because etcd writes them.
-    pub data: Option<DataReport>,
-    pub certificates: Vec<CertificateFile>,
-    /// The issuer of the peer certificate. A member that waits for its peers shows it in no handshake.
-    pub peer_authority: Option<CertificateAuthority>,
-    pub oom_kills: Option<OomKills>,
-    /// `None` while etcd has a process.
-    pub supervisor: Option<SupervisorReport>,
-    /// Why its manifest or a file of its unit cannot be used, with the path. Its settings are unknown then.
-    pub definition_error: Option<UntrustedText>,
-    /// One of its paths, and the mount that hangs there. None of its files was checked then.
-    pub hung_file: Option<UntrustedText>,
-    pub unmounted_files: Vec<UnmountedFile>,
-    pub denied_file: Option<DeniedFile>,
-    /// One line of facts from this host for each path and address in the logged error.
-    pub error_context: Vec<UntrustedText>,
-    /// The containers of all members on this host. Empty unless this etcd has one.
-    pub containers: Vec<LocalContainer>,
-    pub container_problem: Option<ContainerProblem>,
+    pub report: Option<DataReport>,
+}
+
+/// What restores by etcdtop have left on this host.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Restores {
+    /// Set if etcdtop has restored the data within the last days.
+    pub last: Option<LocalRestore>,
+    pub interrupted: Option<InterruptedRestore>,
+    /// The directories `restore-ID` in the data directory, with their sizes.
+    pub directories: Vec<(PathBuf, Bytes)>,
 }
 
 /// A state of a container that etcd's log does not show.
@@ -290,6 +341,35 @@ pub struct CertificateFile {
 }
 
 impl LocalEtcd {
+    pub const fn has_process(&self) -> bool {
+        matches!(self.state, RunState::Running { .. })
+    }
+
+    pub const fn pid(&self) -> Option<u32> {
+        match self.state {
+            RunState::Running { pid, .. } => pid,
+            RunState::Down { .. } => None,
+        }
+    }
+
+    pub const fn has_deleted_db(&self) -> bool {
+        matches!(self.state, RunState::Running { has_deleted_db: true, .. })
+    }
+
+    pub const fn supervisor(&self) -> Option<&SupervisorReport> {
+        match &self.state {
+            RunState::Running { .. } => None,
+            RunState::Down { supervisor, .. } => supervisor.as_ref(),
+        }
+    }
+
+    pub const fn definition_error(&self) -> Option<&UntrustedText> {
+        match &self.state {
+            RunState::Running { .. } => None,
+            RunState::Down { definition_error, .. } => definition_error.as_ref(),
+        }
+    }
+
     /// Returns whether this host lacks the address of a former peer URL, and has that of its settings.
     pub(crate) fn has_left(&self, url: &UntrustedText) -> bool {
         self.lacks_address_of(url) && !self.peer_urls.iter().any(|own| self.lacks_address_of(own))

@@ -42,10 +42,10 @@ impl LinkReader {
 
     /// Returns `None` if etcd does not run, has no peers, or its connections cannot be read.
     pub(super) async fn read(&self, view: &ClusterView, etcd: &LocalEtcd) -> Option<Vec<PeerLink>> {
-        let pid = etcd.pid?;
+        let pid = etcd.pid()?;
         let mut own_urls = parse_urls(&etcd.peer_urls);
         own_urls.extend(parse_urls(&view.row_of(etcd)?.peer_urls));
-        own_urls.extend(parse_urls(etcd.old_peer_url.as_slice()));
+        own_urls.extend(parse_urls(etcd.peering.old_url.as_slice()));
         let mut peers = known_members(view, etcd);
         peers.retain(|peer| !peer.urls.is_empty() && !peer.urls.iter().any(|url| own_urls.contains(url)));
         if peers.is_empty() {

@@ -49,7 +49,7 @@ async fn probe(view: &ClusterView, etcd: Option<&LocalEtcd>, m: &MemberView) -> 
         _ if !m.peer_urls.is_empty() => m.peer_urls.clone(),
         Some(own) => own.peer_urls.clone(),
         None => {
-            let initial = etcd.iter().flat_map(|etcd| &etcd.initial_peer_urls);
+            let initial = etcd.iter().flat_map(|etcd| &etcd.peering.initial_urls);
             initial.filter(|url| is_on_host(url, endpoint.host())).cloned().collect()
         }
     };

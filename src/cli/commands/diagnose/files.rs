@@ -41,13 +41,13 @@ pub(super) fn run(global: &GlobalArgs, args: &DiagnoseArgs) -> Result<Exit> {
     let keys = keymap(&settings)?;
     let mut etcd = inspect_files(args.data_dir.as_deref(), args.wal_dir.as_deref())?;
     etcd.installation.kind = settings.installation_kind();
-    etcd.installation.data_dir.clone_from(&etcd.data_dir);
-    let mut evidence: Vec<_> = etcd.data.iter().flat_map(DataReport::describe).collect();
-    if etcd.has_process {
+    etcd.installation.data_dir.clone_from(&etcd.storage.data_dir);
+    let mut evidence: Vec<_> = etcd.storage.report.iter().flat_map(DataReport::describe).collect();
+    if etcd.has_process() {
         evidence.push("not checked: WAL and db, because a running etcd writes them".into());
     }
-    let is_complete =
-        args.data_dir.is_none() || etcd.data.as_ref().is_some_and(|d| d.wal.is_some() && d.db.is_some());
+    let is_complete = args.data_dir.is_none()
+        || etcd.storage.report.as_ref().is_some_and(|d| d.wal.is_some() && d.db.is_some());
     let logs = read_logs(&args.log)?;
     let members = logs.iter().filter(|log| is_newest(log, &logs)).count();
     ensure!(args.data_dir.is_none() || members < 2, "with --data-dir, give only the log of that member");

@@ -104,7 +104,7 @@ fn host_chart(state: &State, m: &MemberView, resource: Resource, columns: u16) -
 
 fn draw_space(state: &State, area: Rect, surface: &mut Surface, m: &MemberView) {
     let Some(disk) = state.shown.view.shown_disk(m) else {
-        let free = state.shown.view.local_etcd_of(m).and_then(|etcd| etcd.disk_free);
+        let free = state.shown.view.local_etcd_of(m).and_then(|etcd| etcd.storage.disk_free);
         let inner = surface.pane(area, title("Space", value(free.map(|free| format!("{free} free")))), "");
         let reason = match state.shown.view.of(m).host.as_deref() {
             Some(Ok(host)) => host.disk.as_ref().err().copied().unwrap_or_default(),

@@ -146,7 +146,7 @@ fn advise_on_keys(
 
 fn data_deleted(input: &Evidence<'_>, found: &mut FindingCollector) {
     let Some((_, m)) =
-        input.view.local_row().filter(|(etcd, m)| etcd.has_deleted_db && m.state.is_responding())
+        input.view.local_row().filter(|(etcd, m)| etcd.has_deleted_db() && m.state.is_responding())
     else {
         return;
     };
@@ -164,7 +164,8 @@ fn separate(input: &Evidence<'_>, found: &mut FindingCollector) {
     for m in &view.members {
         let Some(other) = m.separate else { continue };
 
-        if is_left_behind(view) || view.local_etcd_of(m).is_some_and(|etcd| etcd.blocker.is_some()) {
+        if is_left_behind(view) || view.local_etcd_of(m).is_some_and(|etcd| etcd.obstacles.blocker.is_some())
+        {
             continue;
         }
         let revision = format_revision(other.revision);
@@ -226,7 +227,7 @@ fn old_cluster(
 fn runs_with_restored_data(evidence: &ClusterEvidence) -> Option<bool> {
     let (etcd, m) = evidence.local_row().filter(|(_, m)| m.state.is_responding())?;
     let status = m.status.as_ref()?;
-    Some(status.cluster_id == etcd.restore.as_ref()?.cluster_id?)
+    Some(status.cluster_id == etcd.restores.last.as_ref()?.cluster_id?)
 }
 
 fn restored(input: &Evidence<'_>, found: &mut FindingCollector) {
@@ -235,9 +236,9 @@ fn restored(input: &Evidence<'_>, found: &mut FindingCollector) {
         return;
     }
     let Some(etcd) = &view.local_etcd else { return };
-    let Some(restore) = &etcd.restore else { return };
+    let Some(restore) = &etcd.restores.last else { return };
     let name = format!("restore-{}", restore.id.raw());
-    let Some((path, size)) = etcd.restore_directories.iter().find(|(path, _)| path.ends_with(&name)) else {
+    let Some((path, size)) = etcd.restores.directories.iter().find(|(path, _)| path.ends_with(&name)) else {
         return;
     };
     let ago = age(time_between(restore.at, view.at));
@@ -287,7 +288,7 @@ fn has_old_data(evidence: &ClusterEvidence, m: &MemberView) -> bool {
 
 /// `etcd` has been restored, and the member `m` must get the same snapshot.
 fn advise_restore_of(etcd: &LocalEtcd, m: &MemberView) -> NextStep {
-    let Some(restore) = &etcd.restore else { return "restore the same snapshot".into() };
+    let Some(restore) = &etcd.restores.last else { return "restore the same snapshot".into() };
     let stop = if etcd.installation.is_active_static_pod() { "" } else { ", and stop etcd" };
     let restore = match restore.other_members.iter().find(|(member, _)| *member == m.name) {
         Some((_, arguments)) => NextStep::offline("restore it", arguments.to_string()),

@@ -22,7 +22,7 @@ pub fn is_left_behind(view: &ClusterView) -> bool {
 
 /// A restore writes the names of all members. A member adds its client URLs when it joins.
 pub fn waits_for_restore(evidence: &ClusterEvidence, m: &MemberView) -> bool {
-    let restore = evidence.local_etcd.as_ref().and_then(|etcd| etcd.restore.as_ref());
+    let restore = evidence.local_etcd.as_ref().and_then(|etcd| etcd.restores.last.as_ref());
     let is_restored = restore.is_some_and(|restore| {
         restore.cluster_id.zip(evidence.cluster_id).is_none_or(|(new, shown)| new == shown)
     });

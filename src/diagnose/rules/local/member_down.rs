@@ -70,7 +70,7 @@ fn explains(cause: &Finding, effect: &Finding, _: &ClusterView) -> bool {
 /// A member that has never joined has a second row, for its endpoint.
 fn is_row_of(input: &Evidence<'_>, etcd: &LocalEtcd, m: &MemberView) -> bool {
     m.has_endpoint_of(etcd)
-        || etcd.old_peer_url.as_ref().is_some_and(|url| m.peer_urls.contains(url))
+        || etcd.peering.old_url.as_ref().is_some_and(|url| m.peer_urls.contains(url))
         || input.view.row_of(etcd).is_some_and(|row| std::ptr::eq(row, m))
         || !m.listed && has_no_other_members(input)
 }
@@ -99,7 +99,8 @@ fn member_down(input: &Evidence<'_>, found: &mut FindingCollector) {
     f.extend_evidence(row.map(MemberView::state_with_detail));
     f.settings = cause.settings;
     if let Some(log) = &etcd.log {
-        f.cause = cause.known.or(etcd.blocker.as_ref().map(|blocker| blocker.cause)).or(log.cause());
+        f.cause =
+            cause.known.or(etcd.obstacles.blocker.as_ref().map(|blocker| blocker.cause)).or(log.cause());
         f.settings.extend(log.exit_error.iter().flat_map(|error| settings_in_error(etcd, error)));
         if f.settings.is_empty()
             && matches!(f.cause, Some(Cause::InvalidSetting | Cause::UnknownFlag | Cause::MissingFile))
@@ -112,15 +113,15 @@ fn member_down(input: &Evidence<'_>, found: &mut FindingCollector) {
     } else {
         f.add_evidence("no log of etcd was found");
     }
-    f.extend_evidence(etcd.supervisor.iter().map(SupervisorReport::describe));
-    f.extend_evidence(etcd.data.iter().flat_map(DataReport::describe));
+    f.extend_evidence(etcd.supervisor().map(SupervisorReport::describe));
+    f.extend_evidence(etcd.storage.report.iter().flat_map(DataReport::describe));
     f.extend_evidence(
         input.view.peer_probes.iter().map(|probe| format!("peer URL {}: {}", probe.url, probe.state)),
     );
     f.extend_evidence(
-        etcd.oom_kills.map(|kills| format!("OOM kills of etcd since the boot: {}", kills.count)),
+        etcd.obstacles.oom_kills.map(|kills| format!("OOM kills of etcd since the boot: {}", kills.count)),
     );
-    for (name, arguments) in etcd.restore.iter().flat_map(|restore| &restore.other_members) {
+    for (name, arguments) in etcd.restores.last.iter().flat_map(|restore| &restore.other_members) {
         let command = Part::Command(format!("etcdtop {arguments}"));
         f.add_evidence(sentence!(
             "to restore {}, run on its host: {}",
@@ -128,11 +129,11 @@ fn member_down(input: &Evidence<'_>, found: &mut FindingCollector) {
             command
         ));
     }
-    let undo = etcd.interrupted_restore.as_ref().and_then(|restore| restore.undo_command.as_ref());
+    let undo = etcd.restores.interrupted.as_ref().and_then(|restore| restore.undo_command.as_ref());
     if let Some(command) = undo.cloned().map(Part::Command) {
         f.add_evidence(sentence!("to start the stopped control plane after the repair: {}", command));
     }
-    f.extend_evidence(etcd.disk_free.map(|free| format!("free disk space: {free}")));
+    f.extend_evidence(etcd.storage.disk_free.map(|free| format!("free disk space: {free}")));
 }
 
 struct LocalCause {
@@ -184,7 +185,7 @@ fn find_cause(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
         state == Some(MemberState::Unstarted) && !etcd.installation.is_active_static_pod();
     // A container that does not run has no address that could refuse a connection.
     let is_closed = state == Some(MemberState::Refused) || is_down && !etcd.containers.is_empty();
-    let is_absent = !etcd.has_process && (is_closed || needs_first_start);
+    let is_absent = !etcd.has_process() && (is_closed || needs_first_start);
     // The kubelet stops a pod that does not become ready, and starts it again minutes later.
     let tries_to_join = !is_absent || etcd.installation.is_active_static_pod();
     if tries_to_join && let Some(cause) = join_cause(input, etcd, state) {
@@ -212,13 +213,13 @@ fn needs_data(evidence: &RepairEvidence, choice: &RepairChoice) -> bool {
 /// Returns whether the files of the member of this host show that a start cannot help.
 pub fn needs_repair(input: &Evidence<'_>) -> bool {
     input.view.local_etcd.as_deref().is_some_and(|etcd| {
-        etcd.interrupted_restore.is_some()
-            || etcd.hung_file.is_some()
-            || etcd.container_problem.is_some()
-            || etcd.definition_error.is_some()
-            || etcd.data.as_ref().is_some_and(|data| data.damage().is_some())
+        etcd.restores.interrupted.is_some()
+            || etcd.obstacles.hung_file.is_some()
+            || etcd.obstacles.container_problem.is_some()
+            || etcd.definition_error().is_some()
+            || etcd.storage.report.as_ref().is_some_and(|data| data.damage().is_some())
             || displacement(input, etcd).is_some()
-            || !etcd.has_process
+            || !etcd.has_process()
                 && choose(input).is_some_and(|(evidence, choice)| needs_data(&evidence, &choice))
     })
 }
@@ -251,19 +252,19 @@ fn advise_on_lost_data(input: &Evidence<'_>, etcd: &LocalEtcd) -> NextStep {
             .then("do the next steps for each member: etcdtop can compare only data in volumes");
         return first.then(advice).then(DIAGNOSE_AGAIN);
     }
-    if let Some(previous) = etcd.data.as_ref().and_then(|data| data.previous_db) {
-        let (data_dir, installation) = (etcd.data_dir.clone(), etcd.installation.clone());
+    if let Some(previous) = etcd.storage.report.as_ref().and_then(|data| data.previous_db) {
+        let (data_dir, installation) = (etcd.storage.data_dir.clone(), etcd.installation.clone());
         let revert = advise_revert(&OwnSetup { data_dir, installation, ..OwnSetup::default() }, previous);
         return replace.then("continue only if the other members have no quorum").then(revert);
     }
-    let path = etcd.data_dir.as_deref().map(quoted_path);
+    let path = etcd.storage.data_dir.as_deref().map(quoted_path);
     let command = format!("recover quorum --dry-run --data-dir={}", path.as_deref().unwrap_or("DIR"));
     NextStep::offline("keep its data, and compare it with the other copies beside it", command)
         .after(replace.then(stop.after("continue only if the other members have no quorum")))
 }
 
 fn interruption(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
-    let restore = etcd.interrupted_restore.as_ref()?;
+    let restore = etcd.restores.interrupted.as_ref()?;
     let members: Vec<_> = restore.other_members.iter().map(|name| (name.clone(), Vec::new())).collect();
     let request = ClusterRequest {
         is_recovery: restore.is_recovery,
@@ -313,18 +314,18 @@ fn displacement(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
 
 fn hung_file(etcd: &LocalEtcd) -> Option<LocalCause> {
     Some(LocalCause::new(
-        format!("is down, and it needs {}", etcd.hung_file.as_ref()?),
+        format!("is down, and it needs {}", etcd.obstacles.hung_file.as_ref()?),
         NextStep::from("repair that mount, or the server behind it").then(DIAGNOSE_AGAIN),
     ))
 }
 
 fn container_problem(etcd: &LocalEtcd) -> Option<LocalCause> {
-    let (text, next) = etcd.installation.explain_container(etcd.container_problem.as_ref()?);
+    let (text, next) = etcd.installation.explain_container(etcd.obstacles.container_problem.as_ref()?);
     Some(LocalCause::new(text, next))
 }
 
 fn invalid_definition(etcd: &LocalEtcd) -> Option<LocalCause> {
-    let text = format!("does not run: {}", etcd.definition_error.as_ref()?);
+    let text = format!("does not run: {}", etcd.definition_error()?);
     let next = match etcd.installation.unit {
         Some(_) => NextStep::from("correct that file").then(etcd.installation.start_advice()),
         None => "correct that file, and etcd starts by itself".into(),
@@ -334,10 +335,10 @@ fn invalid_definition(etcd: &LocalEtcd) -> Option<LocalCause> {
 
 fn blockage(etcd: &LocalEtcd) -> Option<LocalCause> {
     // The holder may have the last copy of a deleted db.
-    if etcd.has_deleted_db {
+    if etcd.has_deleted_db() {
         return None;
     }
-    let blocker = etcd.blocker.as_ref()?;
+    let blocker = etcd.obstacles.blocker.as_ref()?;
     let then = match blocker.cause {
         Cause::DbLocked => "wait until etcd continues".into(),
         _ if etcd.installation.is_active_static_pod() => "wait: etcd starts within 5 min".into(),
@@ -353,12 +354,12 @@ fn exit_cause(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
     // etcd needs space for a copy to repair it, and blames the WAL if there is none.
     if let Some(LogError { known: Some(known), .. }) = &mut error
         && *known == Cause::WalNotRepaired
-        && etcd.disk_free.is_some_and(|free| free < WAL_SEGMENT)
+        && etcd.storage.disk_free.is_some_and(|free| free < WAL_SEGMENT)
     {
         *known = Cause::DiskFull;
     }
     let is_of_host = error.as_ref().and_then(|e| e.known).is_some_and(Cause::rules_out_damage);
-    match etcd.data.as_ref().and_then(DataReport::damage) {
+    match etcd.storage.report.as_ref().and_then(DataReport::damage) {
         Some(damage) if !is_of_host => {
             Some(LocalCause::new(format!("does not start: {damage}"), advise_on_lost_data(input, etcd)))
         }
@@ -371,7 +372,7 @@ fn exit_cause(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
 fn oom_kill(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause> {
     /// The kubelet waits up to five minutes before it starts a container again.
     const MAX_RESTART_DELAY: Duration = Duration::from_secs(360);
-    let last_at = etcd.oom_kills?.last_at;
+    let last_at = etcd.obstacles.oom_kills?.last_at;
     let log = etcd.log.as_ref().filter(|log| !log.is_stopped)?;
     let ago = age(time_between(last_at, input.view.at));
     let text = format!("was OOM-killed {ago} ago");
@@ -401,7 +402,7 @@ fn from_log(input: &Evidence<'_>, etcd: &LocalEtcd, state: &str, error: &LogErro
             ..LocalCause::new(text, next.then(DIAGNOSE_AGAIN))
         };
     }
-    let next = match (known.advice(&etcd.installation), &etcd.restore) {
+    let next = match (known.advice(&etcd.installation), &etcd.restores.last) {
         (Some(advice), _) => fit_to_host(advice, etcd, known),
         _ if known == Cause::Removed && input.view.members.is_empty() => etcd
             .installation
@@ -420,7 +421,8 @@ fn from_log(input: &Evidence<'_>, etcd: &LocalEtcd, state: &str, error: &LogErro
         _ => NextStep::shell("find the member with the wrong data", "etcdtop diagnose").on("the other hosts"),
     };
     // A failed start creates an empty db in the place of a missing one.
-    let has_db = etcd.data.as_ref().and_then(|data| data.db).is_some_and(|db| db.revision > Revision(1));
+    let has_db =
+        etcd.storage.report.as_ref().and_then(|data| data.db).is_some_and(|db| db.revision > Revision(1));
     let text = if known == Cause::DbBehindWal && has_db {
         "its db is older than its WAL"
     } else if known == Cause::AlreadyBootstrapped && etcd.installation.unmounted_data_dir.is_some() {
@@ -440,7 +442,7 @@ fn absence(input: &Evidence<'_>, etcd: &LocalEtcd) -> LocalCause {
             (_, OwnData::DbOnly(_)) => "does not run: its db is valid, but it has no WAL",
             _ => "does not run, and lacks its data",
         };
-        let failing = etcd.supervisor.iter().filter(|unit| !unit.errors.is_empty());
+        let failing = etcd.supervisor().into_iter().filter(|unit| !unit.errors.is_empty());
         let text = [text.into()].into_iter().chain(failing.map(SupervisorReport::describe)).join("; ");
         return LocalCause::new(text, advise(&evidence, &choice));
     }
@@ -453,7 +455,7 @@ fn absence(input: &Evidence<'_>, etcd: &LocalEtcd) -> LocalCause {
         let text = "does not run, and its db does not match the last snapshot";
         return LocalCause::new(text, advise(&evidence, &choice));
     }
-    let unit = etcd.supervisor.as_ref().filter(|unit| {
+    let unit = etcd.supervisor().filter(|unit| {
         unit.is_started() || !unit.errors.is_empty() || etcd.installation.is_active_static_pod()
     });
     let of_unit = unit.map(|unit| format!("does not run: {}", unit.describe())).unwrap_or_default();
@@ -538,9 +540,9 @@ fn closed_peer_port(input: &Evidence<'_>, etcd: &LocalEtcd) -> Option<LocalCause
     // A host behind NAT may not reach its own public address, so only a refusal counts for it.
     let refused =
         input.view.peer_probes.iter().find(|probe| probe.is_own && probe.state == PortState::Refused);
-    let url = match &etcd.old_peer_url {
+    let url = match &etcd.peering.old_url {
         Some(url) => url.to_string(),
-        None if etcd.listens_at_peer_url => return None,
+        None if etcd.peering.listens_at_peer_url => return None,
         None => refused?.url.to_string(),
     };
     let change = etcd

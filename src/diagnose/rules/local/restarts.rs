@@ -151,7 +151,7 @@ impl JudgedLog<'_> {
     fn restored_at(&self) -> Option<Timestamp> {
         let view = self.input.view;
         let etcd = view.local_etcd.as_deref().filter(|etcd| view.row_of(etcd) == self.member)?;
-        Some(etcd.restore.as_ref()?.at)
+        Some(etcd.restores.last.as_ref()?.at)
     }
 
     /// A log does not say who has sent a signal. It may be an operator who tries settings, or a restore.
@@ -187,7 +187,7 @@ impl JudgedLog<'_> {
     }
 
     fn is_out_of_memory(&self, last: &EtcdRun) -> bool {
-        let inspected = self.input.view.local_etcd.as_ref().and_then(|etcd| etcd.oom_kills);
+        let inspected = self.input.view.local_etcd.as_ref().and_then(|etcd| etcd.obstacles.oom_kills);
         let followed = self.member.and_then(|m| self.input.view.known_log(m)?.oom_kills);
         inspected.into_iter().chain(followed).any(|kills| kills.last_at >= last.started_at)
             || self

@@ -20,7 +20,7 @@ pub const DIAGNOSE_AGAIN: &[FixedStep] = &[FixedStep::etcdtop("diagnose again", 
 /// Returns the cause and the next step. etcd 3.4 leaves the error of the system out of some messages.
 /// Without an error, the next start will have it.
 pub fn describe_denied_file(etcd: &LocalEtcd, error: Option<&LogError>) -> Option<(String, NextStep)> {
-    let file = etcd.denied_file.as_ref()?;
+    let file = etcd.obstacles.denied_file.as_ref()?;
     let DeniedFile { user, path, owner, mode, .. } = file;
     let is_cause = error.is_none_or(|error| match error.known {
         Some(Cause::NoPermission | Cause::FileError) => true,
@@ -33,7 +33,7 @@ pub fn describe_denied_file(etcd: &LocalEtcd, error: Option<&LogError>) -> Optio
 
 /// The image can have a file too, so only the log proves that one is missing.
 pub fn describe_unmounted_file(etcd: &LocalEtcd, error: &LogError) -> Option<(String, NextStep)> {
-    let files = &etcd.unmounted_files;
+    let files = &etcd.obstacles.unmounted_files;
     let file =
         files.iter().find(|f| error.quote.raw().contains(&format!(" {}: no such file", f.path.display())))?;
     let problem = file.mount.as_ref().map_or_else(
@@ -53,7 +53,7 @@ pub fn ask_other_hosts(view: &ClusterView, etcd: &LocalEtcd) -> Option<NextStep>
     let own = only.endpoint.as_ref()?;
     let Address::Tcp { port, .. } = own.address() else { return None };
     let scheme = if own.raw().starts_with("https://") { "https://" } else { "" };
-    let peers = etcd.initial_peer_urls.iter().filter(|url| !etcd.peer_urls.contains(url));
+    let peers = etcd.peering.initial_urls.iter().filter(|url| !etcd.peer_urls.contains(url));
     let others = peers.filter_map(|url| {
         let (host, _) = url.raw().split_once("://")?.1.rsplit_once(':')?;
         Endpoint::parse(&format!("{scheme}{host}:{port}")).ok().filter(|url| !url.is_loopback())
@@ -72,16 +72,17 @@ pub fn ask_other_hosts(view: &ClusterView, etcd: &LocalEtcd) -> Option<NextStep>
 /// The error can be of an earlier run, and the user may have repaired its cause since.
 pub fn fit_to_host(advice: NextStep, etcd: &LocalEtcd, cause: Cause) -> NextStep {
     let (advice, may_be_repaired) = match cause {
-        Cause::DiskFull if etcd.lacks_inodes => (FREE_INODES.into(), false),
-        Cause::DiskFull => {
-            (etcd.advise_on_restore_directory().unwrap_or(advice), etcd.disk_free >= Some(WAL_SEGMENT))
-        }
+        Cause::DiskFull if etcd.storage.lacks_inodes => (FREE_INODES.into(), false),
+        Cause::DiskFull => (
+            etcd.advise_on_restore_directory().unwrap_or(advice),
+            etcd.storage.disk_free >= Some(WAL_SEGMENT),
+        ),
         // The program that has the port or the lock now may be the new etcd.
-        Cause::PortInUse | Cause::DataInUse => (advice, etcd.blocker.is_none()),
+        Cause::PortInUse | Cause::DataInUse => (advice, etcd.obstacles.blocker.is_none()),
         Cause::QuotaFull => (etcd.installation.no_space_exit_advice().unwrap_or(advice), false),
         _ => (advice, false),
     };
-    if may_be_repaired && etcd.has_process {
+    if may_be_repaired && etcd.has_process() {
         return advice
             .after("continue only if the error stays")
             .after("a new etcd is starting: run diagnose again in 10 s");
@@ -115,6 +116,7 @@ pub fn settings_in_error(etcd: &LocalEtcd, error: &LogError) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::model::ConnectionFlags;
+    use crate::model::host::local_etcd::RunState;
     use crate::model::installation::InstallationKind;
     use crate::testing::healthy;
 
@@ -128,7 +130,11 @@ mod tests {
             (Cause::DiskFull, true, None, false),
             (Cause::UnknownFlag, true, None, false),
         ] {
-            let etcd = LocalEtcd { has_process, disk_free, ..LocalEtcd::default() };
+            let mut etcd = LocalEtcd::default();
+            etcd.storage.disk_free = disk_free;
+            if has_process {
+                etcd.state = RunState::Running { pid: None, has_deleted_db: false };
+            }
             let advice = fit_to_host("repair it".into(), &etcd, cause);
             assert_eq!(advice.steps()[0].text != "repair it", waits, "{cause:?}: {advice}");
         }
@@ -149,7 +155,8 @@ mod tests {
 
     #[test]
     fn other_hosts_are_asked_only_if_they_were_not_polled() {
-        let etcd = LocalEtcd { initial_peer_urls: vec!["http://b:2380".into()], ..LocalEtcd::default() };
+        let mut etcd = LocalEtcd::default();
+        etcd.peering.initial_urls = vec!["http://b:2380".into()];
         let mut view = healthy(2);
         view.members[0].listed = false;
         view.members[0].endpoint = Endpoint::parse("a:4001").ok();

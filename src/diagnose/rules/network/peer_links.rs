@@ -76,7 +76,7 @@ impl<'a> LinkedMember<'a> {
     fn blocked_way_in(&self) -> Option<LinkFault<'a>> {
         let etcd = self.etcd;
         // The rule `local_member_down` reports these.
-        if etcd.old_peer_url.is_some() || etcd.log.as_ref().is_some_and(|log| log.join_error.is_some()) {
+        if etcd.peering.old_url.is_some() || etcd.log.as_ref().is_some_and(|log| log.join_error.is_some()) {
             return None;
         }
         let waiting = self.cut_off_rows();

@@ -123,7 +123,7 @@ fn closed_ports(input: &Evidence<'_>, found: &mut FindingCollector) {
     let all = probed(view);
     let is_on_member = all.iter().any(|(_, probe)| probe.is_own);
     let is_listening =
-        view.local_etcd.as_ref().is_none_or(|etcd| etcd.listens_at_peer_url && !has_exited(etcd));
+        view.local_etcd.as_ref().is_none_or(|etcd| etcd.peering.listens_at_peer_url && !has_exited(etcd));
     let mut closed = all.clone();
     closed.retain(|(m, probe)| match probe.state {
         PortState::Open => false,
@@ -155,15 +155,15 @@ fn closed_ports(input: &Evidence<'_>, found: &mut FindingCollector) {
 }
 
 fn has_exited(etcd: &LocalEtcd) -> bool {
-    etcd.blocker.is_some()
-        || !etcd.has_process && etcd.log.as_ref().is_some_and(|log| log.exit_error.is_some())
+    etcd.obstacles.blocker.is_some()
+        || !etcd.has_process() && etcd.log.as_ref().is_some_and(|log| log.exit_error.is_some())
 }
 
 /// Another program or a proxy can accept connections at the client port too.
 fn is_known_to_run(evidence: &ClusterEvidence, (m, probe): &Probed<'_>) -> bool {
     m.state.is_responding()
         || m.has_peers == Some(true)
-        || probe.is_own && evidence.local_etcd.as_ref().is_some_and(|etcd| etcd.has_process)
+        || probe.is_own && evidence.local_etcd.as_ref().is_some_and(|etcd| etcd.has_process())
 }
 
 fn broken_links(evidence: &ClusterEvidence, found: &mut FindingCollector) {

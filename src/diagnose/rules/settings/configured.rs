@@ -29,7 +29,8 @@ pub fn configured_members<'a>(input: &Evidence<'a>) -> Vec<ConfiguredMember<'a>>
 
 fn with_settings<'a>(evidence: &'a ClusterEvidence, row: &'a MemberView) -> Option<ConfiguredMember<'a>> {
     let etcd = evidence.local_etcd_of(row);
-    let report = etcd.filter(|etcd| etcd.has_process || row.state.is_responding()).map(|etcd| &etcd.settings);
+    let report =
+        etcd.filter(|etcd| etcd.has_process() || row.state.is_responding()).map(|etcd| &etcd.settings);
     let of_process = evidence.known_host(row).and_then(|host| host.settings.as_deref());
     let settings = of_process.or(report.map(|r| &r.settings))?;
     Some(ConfiguredMember { row, settings, report, is_from_process: of_process.is_some() })

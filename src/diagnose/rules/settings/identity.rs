@@ -149,10 +149,10 @@ fn update_command(m: &MemberView, urls: &[Endpoint]) -> Means {
 /// Returns the cause and the next step for a member that is not healthy because its host has another address.
 pub fn describe_new_address(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<(String, NextStep)> {
     let lost = find_lost_listener(&etcd.settings.settings);
-    if let Some(lost) = lost.filter(|lost| etcd.has_process && !lost.may_float) {
+    if let Some(lost) = lost.filter(|lost| etcd.has_process() && !lost.may_float) {
         return Some((lost.text, etcd.installation.by_owner(REPLACE_ADDRESS, RESTART_AT_ADDRESS).into()));
     }
-    let old = etcd.old_peer_url.as_ref().filter(|url| etcd.has_left(url))?;
+    let old = etcd.peering.old_url.as_ref().filter(|url| etcd.has_left(url))?;
     let next = match evidence.voters().find(|m| m.peer_urls.contains(old) && evidence.outage().is_none()) {
         Some(m) if etcd.installation.kind.layout().launcher.is_some() => {
             return etcd.address_change(m).map(|(old, new)| describe_move(evidence, etcd, m, &old, &new));
@@ -161,7 +161,7 @@ pub fn describe_new_address(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Opt
             "put its present URL into the list",
             update_command(m, &parse_urls(&etcd.peer_urls)),
         ),
-        None if !etcd.has_process => return None,
+        None if !etcd.has_process() => return None,
         None => etcd.installation.new_cluster_step("if you cannot", "the host with the newest data").after(
             NextStep::from("give most hosts their old addresses back")
                 .then("if you cannot, stop etcd everywhere"),
@@ -180,7 +180,8 @@ fn address_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
     let row = view.local_row().filter(|(_, m)| m.state.is_healthy() && view.outage().is_none());
     let Some((etcd, m)) = row else { return };
     let Some(launcher) = &etcd.installation.kind.layout().launcher else { return };
-    let lost = find_lost_listener(&etcd.settings.settings).filter(|lost| etcd.has_process && !lost.may_float);
+    let lost =
+        find_lost_listener(&etcd.settings.settings).filter(|lost| etcd.has_process() && !lost.may_float);
     let (text, next) = match (etcd.address_change(m), lost) {
         (Some((old, new)), _) => describe_move(view, etcd, m, &old, &new),
         (None, Some(lost)) => (lost.text, NextStep::from(RESTART_AT_ADDRESS)),

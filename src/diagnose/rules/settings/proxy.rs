@@ -42,7 +42,7 @@ pub fn describe_proxy(view: &ClusterView, etcd: &LocalEtcd) -> Option<(String, N
     let others = view.members.iter().filter(|m| Some(*m) != own);
     let mut urls = others.flat_map(|m| m.peer_urls.clone()).collect_vec();
     if view.member_count() == 0 {
-        urls.clone_from(&etcd.initial_peer_urls);
+        urls.clone_from(&etcd.peering.initial_urls);
     }
     urls.retain(|url| !etcd.peer_urls.contains(url));
     let mut peers = parse_urls(&urls);

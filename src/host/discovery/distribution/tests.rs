@@ -132,7 +132,7 @@ fn manifest_that_does_not_parse_is_named_with_its_error() {
     std::fs::create_dir_all(host.path(MANIFEST_DIRECTORY)).unwrap();
     let error_of = |text| {
         std::fs::write(host.path(MANIFEST_DIRECTORY).join("etcd.yaml"), text).unwrap();
-        etcd_with_invalid_manifest(&host)?.definition_error
+        etcd_with_invalid_manifest(&host)?.definition_error().cloned()
     };
     assert_eq!(error_of("kind: Pod"), None);
     for text in ["a: b: c", "a: [", "- a"] {

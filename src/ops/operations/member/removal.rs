@@ -62,7 +62,7 @@ impl PlanBuilder<'_> {
         let local =
             view.local_etcd.as_deref().filter(|etcd| view.row_of(etcd).is_some_and(|row| row.id == m.id));
         let is_stopped = local.is_some_and(|etcd| {
-            !etcd.has_process
+            !etcd.has_process()
                 && (etcd.installation.is_manifest_moved
                     || etcd.log.as_ref().is_some_and(|log| log.is_stopped))
         });
