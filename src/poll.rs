@@ -14,8 +14,8 @@ mod local;
 pub(crate) mod memory;
 pub mod merge;
 mod options;
+pub(crate) mod peer_check;
 mod supervisor;
-pub(crate) mod survey;
 
 pub(crate) use endpoint::metrics_scraper::scrape_once;
 pub(crate) use handle::confirm_hidden;

@@ -54,7 +54,7 @@ impl Cause {
             Remedy::Flags { by_user, by_distribution } => {
                 Some(join_steps(installation.by_owner(by_user, by_distribution).as_slice()))
             }
-            Remedy::NewData | Remedy::Membership | Remedy::OneCluster | Remedy::UnknownSide => None,
+            Remedy::NewData | Remedy::Membership | Remedy::OneCluster | Remedy::UnknownCluster => None,
         }
     }
 
@@ -149,8 +149,8 @@ pub enum Remedy {
     Membership,
     /// The members must become one cluster again.
     OneCluster,
-    /// An etcd outside the member list sends to the member. Either side can have the right data.
-    UnknownSide,
+    /// An etcd outside the member list sends to the member. Either cluster can have the right data.
+    UnknownCluster,
 }
 
 impl Remedy {

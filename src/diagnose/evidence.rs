@@ -196,9 +196,7 @@ pub fn describe_unread_clients(evidence: &ClusterEvidence) -> Option<String> {
         }
     }
     match elsewhere {
-        0 if evidence.has_surveyed_quorum() => {
-            Some("run etcdtop on the other hosts to see their clients".into())
-        }
+        0 if evidence.has_peer_quorum() => Some("run etcdtop on the other hosts to see their clients".into()),
         0 if evidence.members.iter().all(|m| evidence.of(m).host.is_none()) => {
             Some("unknown: no member responds".into())
         }

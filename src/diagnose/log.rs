@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use super::evidence::Evidence;
 use super::finding::life::{Episode, Life};
 use super::readings::SETTLE_TIME;
-use super::repair::advise_on_unknown_side;
+use super::repair::advise_on_unknown_cluster;
 use crate::advice::causes::{CauseKind, Remedy};
 use crate::advice::next_step::{Means, NextStep};
 use crate::diagnose::history::maintenance::CATCH_UP_TIME;
@@ -102,8 +102,8 @@ impl<'a> JudgedLog<'a> {
         }
         let advice = match cause.advice(&installation) {
             Some(advice) => advice,
-            None if cause.row().remedy == Remedy::UnknownSide => {
-                advise_on_unknown_side(self.input.view, self.member)
+            None if cause.row().remedy == Remedy::UnknownCluster => {
+                advise_on_unknown_cluster(self.input.view, self.member)
             }
             None => installation.diagnose_advice("each host").after("keep the data of all members"),
         };

@@ -9,11 +9,11 @@
 
 mod advice;
 mod choice;
+mod cluster_relation;
 mod copies;
 mod different_data;
 mod members;
 mod request;
-mod sides;
 mod split;
 #[cfg(test)]
 mod tests;
@@ -21,15 +21,15 @@ mod tests;
 pub(super) use advice::{REMOVE_FORCE_FLAG, advise_revert, describe_cause, needs_choice_before_start};
 pub use advice::{advise, advise_on_two_clusters, alternatives};
 pub use choice::{Repair, RepairChoice, choose_repair};
+pub(super) use cluster_relation::{old_members, started_members};
 pub(super) use copies::diagnose_on;
 pub use copies::{copy_first, list_copies, needs_private_copy};
 pub use different_data::{advise_on_different_data, advise_on_learner, save_member};
 pub use members::{advise_on_empty_member, list_members};
 pub(super) use members::{advise_on_moved_member, advise_on_uncompared_member, advise_remote_restore};
 pub use request::{ClusterRequest, Objection, ObjectionKind, check_new_cluster};
-pub(super) use sides::{old_members, started_members};
 pub(super) use split::{
-    advise_on_emptied_member, advise_on_lone_member, advise_on_old_members, advise_on_unknown_side,
+    advise_on_emptied_member, advise_on_lone_member, advise_on_old_members, advise_on_unknown_cluster,
 };
 
 use crate::model::endpoint::Address;

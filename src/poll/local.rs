@@ -20,7 +20,7 @@ use super::known_members::{read_json, write_or_warn};
 use super::memory::{
     Comparison, MemoryFile, PollRound, PolledRecord, RememberedInstallation, remembered_installation,
 };
-use super::survey::{SurveyOptions, compare_polled_members};
+use super::peer_check::{PeerCheckOptions, compare_polled_members};
 use crate::advice::installation::layout::is_name_of_talos;
 use crate::config::{Settings, state_directory};
 use crate::etcd::Dialer;
@@ -75,7 +75,7 @@ pub struct LocalOptions {
     chosen_kind: Option<InstallationKind>,
     remembered_kind: Option<RememberedInstallation>,
     memory: Option<MemoryFile>,
-    survey: Box<SurveyOptions>,
+    peer_check: Box<PeerCheckOptions>,
     /// Names are shortened last, because the settings of this host can add some.
     pub(super) has_short_names: bool,
 }
@@ -83,7 +83,7 @@ pub struct LocalOptions {
 impl LocalOptions {
     pub(super) fn new(settings: &Settings) -> Self {
         let is_found_here = settings.is_for_this_host();
-        let survey = Box::new(SurveyOptions::new(settings));
+        let peer_check = Box::new(PeerCheckOptions::new(settings));
         let mut peer_urls = Vec::new();
         let mut peer_port = None;
         if is_found_here && let [endpoint] = settings.endpoints.value.as_slice() {
@@ -93,7 +93,7 @@ impl LocalOptions {
             peer_urls.extend(setup.iter().flat_map(|setup| setup.peer_urls().map(Into::into)));
             let credentials = setup.and_then(|setup| setup.peer_credentials());
             peer_port =
-                peer_urls.first().map(|url| Arc::new(survey.own_peer_port(url, credentials.as_ref())));
+                peer_urls.first().map(|url| Arc::new(peer_check.own_peer_port(url, credentials.as_ref())));
         }
         Self {
             is_found_here,
@@ -102,7 +102,7 @@ impl LocalOptions {
             chosen_kind: settings.chosen_installation(),
             remembered_kind: remembered_installation(settings),
             memory: MemoryFile::new(settings),
-            survey,
+            peer_check,
             has_short_names: settings.has_short_names(),
         }
     }
@@ -111,7 +111,7 @@ impl LocalOptions {
         let host = HostFiles::this();
         let file = state_directory().map(|directory| directory.join(PROCESS_FILE));
         let before = file.as_deref().and_then(read_json);
-        let memory = |is_first| self.survey.memory(is_first);
+        let memory = |is_first| self.peer_check.memory(is_first);
         let etcd = inspect_host(&host, evidence, self.is_found_here, before.as_ref(), reader, memory)?;
         if etcd.is_found_by_endpoint && self.remembers_other_cluster(&etcd) {
             return None;
@@ -247,7 +247,7 @@ impl LocalPoller {
     /// Returns whether an etcd of this cluster answers at the peer URL of a member.
     pub(super) async fn answers_peers(&self, evidence: &ClusterEvidence, m: &MemberView) -> bool {
         let credentials = evidence.local_etcd.as_ref().and_then(|etcd| etcd.peering.credentials.as_ref());
-        let reply = self.options.survey.ask_peer_urls(&m.peer_urls, credentials).await;
+        let reply = self.options.peer_check.ask_peer_urls(&m.peer_urls, credentials).await;
         reply.is_some_and(|(cluster, members)| {
             Some(cluster) == evidence.cluster_id && members.len() == evidence.member_count()
         })
@@ -258,7 +258,7 @@ impl LocalPoller {
         let credentials = evidence.local_etcd.as_ref().and_then(|etcd| etcd.peering.credentials.as_ref());
         let new = members_to_probe(evidence).filter(|m| m.state == MemberState::Unstarted);
         let separate = join_all(new.map(async |m| {
-            let (cluster, members) = self.options.survey.ask_peer_urls(&m.peer_urls, credentials).await?;
+            let (cluster, members) = self.options.peer_check.ask_peer_urls(&m.peer_urls, credentials).await?;
             if Some(cluster) != evidence.cluster_id || members.len() == 1 { m.id } else { None }
         }))
         .await;
@@ -318,13 +318,13 @@ impl LocalPoller {
                 etcd.installation.kind = self.options.kind_of(&evidence, etcd.installation.kind);
                 etcd.settings.peer_addresses = resolve_peer_url(&evidence, etcd).await;
                 let mut repair = etcd.repair.take();
-                let survey = async {
+                let peer_check = async {
                     let Some(repair) = &mut repair else { return };
                     repair.own.setup.installation.kind = etcd.installation.kind;
                     repair.merge_view(&evidence, etcd);
-                    self.options.survey.ask_peers(repair, etcd.peering.credentials.as_ref()).await;
+                    self.options.peer_check.ask_peers(repair, etcd.peering.credentials.as_ref()).await;
                     if evidence.has_only_stopped_member(etcd) {
-                        self.options.survey.ask_for_health(repair).await;
+                        self.options.peer_check.ask_for_health(repair).await;
                     }
                     if !repair.own.has_quorum
                         && let Some(dialer) = &self.dialer
@@ -332,7 +332,7 @@ impl LocalPoller {
                         compare_polled_members(repair, &evidence, dialer).await;
                     }
                 };
-                probes = Some(tokio::join!(probe_peers(&evidence, Some(etcd)), survey).0);
+                probes = Some(tokio::join!(probe_peers(&evidence, Some(etcd)), peer_check).0);
                 etcd.repair = repair;
             }
             self.evidence().etcd = etcd.map(Arc::new);

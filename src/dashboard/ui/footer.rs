@@ -102,7 +102,7 @@ fn can_help(state: &State, action: &Action) -> bool {
     let verdict = state.shown.verdict.kind;
     match action.id {
         _ if action.group != Group::Change => true,
-        ActionId::Snapshot => verdict != VerdictKind::Unreachable && !state.shown.view.has_surveyed_quorum(),
+        ActionId::Snapshot => verdict != VerdictKind::Unreachable && !state.shown.view.has_peer_quorum(),
         _ if state.shown.view.outage().is_some() => false,
         ActionId::Defragment | ActionId::RollingDefrag
             if state.shown.view.has_member_in(MemberState::Defragmenting) =>

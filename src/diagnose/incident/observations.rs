@@ -27,7 +27,7 @@ pub(super) fn add_observations(input: &Evidence<'_>, findings: &mut [Finding]) {
     add_unknown_cause(input, findings);
     // These members have no rows, so nothing else shows that the cluster works.
     if let Some(first) = findings.first_mut() {
-        first.observations.extend(input.view.surveyed_quorum().map(|quorum| sentence!("{quorum}")));
+        first.observations.extend(input.view.peer_quorum().map(|quorum| sentence!("{quorum}")));
     }
 }
 

@@ -5,12 +5,12 @@ use std::path::Path;
 use itertools::Itertools;
 
 use super::choice::{Repair, RepairChoice, RepairSource, best_source};
+use super::cluster_relation::{ClusterRelation, may_have_removed, running_peers, started_members};
 use super::copies::{
     copy_first, describe_file, diagnose_again, diagnose_members, diagnose_on, labels, list_copies,
     search_files, search_members,
 };
 use super::members::stop_etcd_step;
-use super::sides::{Side, may_have_removed, running_peers, started_members};
 use crate::advice::installation::Procedure;
 use crate::advice::installation::Procedure::{RecoverQuorum, Restore};
 use crate::advice::next_step::{Means, NextStep};
@@ -565,7 +565,7 @@ fn stop_steps(evidence: &RepairEvidence, source: &RepairSource) -> NextStep {
     let is_static_pod = installation.is_active_static_pod();
     let running = running_peers(evidence).into_iter().filter(|p| !is_static_pod || source != Some(&p.name()));
     let (last, first): (Vec<_>, Vec<_>) =
-        running.partition(|p| p.side == Side::Own && p.etcd.revision.is_some());
+        running.partition(|p| p.relation == ClusterRelation::Same && p.etcd.revision.is_some());
     let [first, last] = [first, last].map(|group| stop_on(evidence, labels(group.iter().map(|p| p.peer))));
     let others = first.then(last);
     let own = stop_etcd_step(installation).on("this host");

@@ -3,8 +3,9 @@
 
 use std::path::PathBuf;
 
-use super::sides::{
-    RunningPeer, Side, is_awaited, is_member, may_list, running_peers, started_members, voter_count,
+use super::cluster_relation::{
+    ClusterRelation, RunningPeer, is_awaited, is_member, may_list, running_peers, started_members,
+    voter_count,
 };
 use crate::model::host::repair::{
     DataCopy, DataOrigin, OwnData, OwnRole, Peer, PreviousDb, RepairEvidence, UnusedData,
@@ -128,8 +129,8 @@ pub fn choose_repair(evidence: &RepairEvidence) -> RepairChoice {
 fn loses_own_writes(repair: &Repair, evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> bool {
     let has_writes = written_revision(evidence).is_some();
     // The cluster of this host has all its committed writes. Another cluster may lack them.
-    let stays_in_cluster =
-        !evidence.has_lost_data() && running.iter().any(|p| p.side == Side::Own && p.has_quorum);
+    let stays_in_cluster = !evidence.has_lost_data()
+        && running.iter().any(|p| p.relation == ClusterRelation::Same && p.has_quorum);
     match repair {
         Repair::Replace(_) | Repair::Join(_) | Repair::RestoreHere(_) | Repair::StartAsNew(_) => {
             !stays_in_cluster && (has_writes || evidence.own.unapplied_entries > 0)
@@ -147,9 +148,10 @@ fn has_unique_file(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> bo
     let is_newer =
         running.iter().filter_map(|p| p.etcd.revision).max().is_some_and(|newest| Some(newest) < file);
     // Without a comparison, only a member of the same cluster can have these writes.
-    let is_different = running
-        .iter()
-        .any(|p| p.side != Side::Emptied && p.etcd.has_lost_writes.unwrap_or(!is_member(evidence, p.peer)));
+    let is_different = running.iter().any(|p| {
+        p.relation != ClusterRelation::Emptied
+            && p.etcd.has_lost_writes.unwrap_or(!is_member(evidence, p.peer))
+    });
     file > evidence.own.data.revision() && (is_newer || is_different)
 }
 
@@ -164,7 +166,9 @@ fn find_unused_data(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> O
     }
     let unused = evidence.unused_data.as_ref()?;
     let has_joined_again = own.id.is_some_and(|id| id != unused.member_id) && !may_be_empty;
-    let mut working = running.iter().filter(|p| p.has_quorum && matches!(p.side, Side::Own | Side::Other));
+    let mut working = running
+        .iter()
+        .filter(|p| p.has_quorum && matches!(p.relation, ClusterRelation::Same | ClusterRelation::Other));
     let is_removed =
         working.any(|p| !p.etcd.members.is_empty() && p.entry.is_none_or(|m| m.id != unused.member_id));
     let newest_copy = evidence.best_current_copy().map(|copy| copy.revision);
@@ -174,13 +178,13 @@ fn find_unused_data(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> O
 
 /// Returns `None` unless members that wait for this one lack writes of this host.
 fn choose_data(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> Option<Repair> {
-    let diverged: Vec<_> = running.iter().filter(|p| p.side == Side::Diverged).collect();
+    let diverged: Vec<_> = running.iter().filter(|p| p.relation == ClusterRelation::Diverged).collect();
     let member = diverged.iter().max_by_key(|p| (p.has_quorum, p.etcd.is_polled))?;
     // A member that was not compared probably has the data of the others in its quorum.
-    let has_better_quorum = running.iter().filter(|p| p.has_quorum).any(|p| match p.side {
-        Side::Own => !member.has_quorum || p.etcd.has_lost_writes == Some(false),
-        Side::Other => true,
-        Side::Emptied | Side::Diverged => false,
+    let has_better_quorum = running.iter().filter(|p| p.has_quorum).any(|p| match p.relation {
+        ClusterRelation::Same => !member.has_quorum || p.etcd.has_lost_writes == Some(false),
+        ClusterRelation::Other => true,
+        ClusterRelation::Emptied | ClusterRelation::Diverged => false,
     });
     (!has_better_quorum).then(|| Repair::ChooseData {
         others: diverged.iter().map(|p| p.peer.clone()).collect(),
@@ -201,7 +205,8 @@ fn names<'a>(peers: impl IntoIterator<Item = &'a RunningPeer<'a>>) -> Names {
 /// The member of this host accepts writes.
 fn repair_with_quorum(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> Repair {
     let own = &evidence.own;
-    let others: Vec<_> = running.iter().filter(|p| p.side == Side::Other && p.has_quorum).collect();
+    let others: Vec<_> =
+        running.iter().filter(|p| p.relation == ClusterRelation::Other && p.has_quorum).collect();
     let Some(other) = others.iter().max_by_key(|p| (p.etcd.is_polled, p.etcd.revision)) else {
         return Repair::Nothing;
     };
@@ -216,7 +221,8 @@ fn repair_with_quorum(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) ->
 
 /// Returns `None` unless the cluster of this host has a quorum.
 fn repair_in_own_cluster(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> Option<Repair> {
-    let quorum: Vec<_> = running.iter().filter(|p| p.side == Side::Own && p.has_quorum).collect();
+    let quorum: Vec<_> =
+        running.iter().filter(|p| p.relation == ClusterRelation::Same && p.has_quorum).collect();
     let member = quorum.iter().max_by_key(|p| p.etcd.is_polled)?;
     // A member that has never joined has no data to lose.
     let has_lost_data = evidence.has_lost_data() && (evidence.is_alone() || !member.awaits_this_host());
@@ -231,7 +237,7 @@ fn repair_in_own_cluster(evidence: &RepairEvidence, running: &[RunningPeer<'_>])
 
 /// Returns `None` unless another cluster has taken the place of that of this host, or is about to.
 fn repair_in_other_cluster(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> Option<Repair> {
-    let others = running.iter().filter(|p| p.side == Side::Other).collect::<Vec<_>>();
+    let others = running.iter().filter(|p| p.relation == ClusterRelation::Other).collect::<Vec<_>>();
     // A new member that starts with `--initial-cluster-state=new` looks the same, but has never got its name
     // in this cluster.
     if let Some(restored) = others.iter().find(|p| p.awaits_this_host() && !p.peer.record.name.is_empty()) {
@@ -290,7 +296,7 @@ fn repair_without_quorum(evidence: &RepairEvidence, running: &[RunningPeer<'_>])
     if has_no_trace_of_data(evidence, running) {
         return Repair::FindDataOrStart;
     }
-    let on_own_side = running.iter().filter(|p| p.side == Side::Own);
+    let on_own_side = running.iter().filter(|p| p.relation == ClusterRelation::Same);
     let cut_off = names(on_own_side.clone().filter(|p| p.etcd.is_peer_port_closed));
     if !cut_off.is_empty() {
         return Repair::Reconnect(cut_off);
@@ -326,10 +332,10 @@ fn repair_without_quorum(evidence: &RepairEvidence, running: &[RunningPeer<'_>])
 pub(super) fn best_source(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> RepairSource {
     let file = evidence.best_current_copy().cloned().map(RepairSource::File);
     // Beside a member with another history, only a comparison shows which history a member has.
-    let needs_proof = running.iter().any(|p| p.side == Side::Diverged);
-    let on_own_side = running
-        .iter()
-        .filter(|p| p.side == Side::Own && (!needs_proof || p.etcd.has_lost_writes == Some(false)));
+    let needs_proof = running.iter().any(|p| p.relation == ClusterRelation::Diverged);
+    let on_own_side = running.iter().filter(|p| {
+        p.relation == ClusterRelation::Same && (!needs_proof || p.etcd.has_lost_writes == Some(false))
+    });
     let members = on_own_side.filter_map(RepairSource::from_peer);
     let own =
         if evidence.has_lost_data() { None } else { evidence.own.data.revision().map(RepairSource::OwnDb) };

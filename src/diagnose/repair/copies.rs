@@ -5,7 +5,9 @@ use std::cmp::Reverse;
 use itertools::Itertools;
 
 use super::choice::{Repair, written_revision};
-use super::sides::{RunningPeer, Side, may_have_removed, running_peers, started_members};
+use super::cluster_relation::{
+    ClusterRelation, RunningPeer, may_have_removed, running_peers, started_members,
+};
 use crate::advice::copy_table::CopyRow;
 use crate::advice::next_step::{Means, NextStep};
 use crate::model::host::repair::{
@@ -71,13 +73,13 @@ pub fn list_copies(evidence: &RepairEvidence) -> Vec<CopyRow> {
 }
 
 fn member_state(evidence: &RepairEvidence, p: &RunningPeer<'_>) -> &'static str {
-    match (p.side, p.etcd.has_lost_writes) {
-        (Side::Own, None) => "runs: not compared",
-        (Side::Own, Some(_)) => "runs",
-        (Side::Other, _) if may_have_removed(p.etcd, &evidence.own) => "runs without this member",
-        (Side::Other, _) => "runs another cluster",
-        (Side::Emptied, _) => "started empty",
-        (Side::Diverged, _) => "lacks writes of this host",
+    match (p.relation, p.etcd.has_lost_writes) {
+        (ClusterRelation::Same, None) => "runs: not compared",
+        (ClusterRelation::Same, Some(_)) => "runs",
+        (ClusterRelation::Other, _) if may_have_removed(p.etcd, &evidence.own) => "runs without this member",
+        (ClusterRelation::Other, _) => "runs another cluster",
+        (ClusterRelation::Emptied, _) => "started empty",
+        (ClusterRelation::Diverged, _) => "lacks writes of this host",
     }
 }
 
@@ -192,7 +194,7 @@ pub fn needs_private_copy(evidence: &RepairEvidence, repair: &Repair) -> bool {
     let proven = running_peers(evidence).into_iter().filter(|p| p.etcd.has_lost_writes == Some(false));
     let mut may_run = started_members(evidence).filter(|peer| peer.state != PeerState::Stopped);
     // A member with a quorum has the data of its whole cluster.
-    proven.filter(|p| p.side == Side::Own).all(|p| !p.has_quorum)
+    proven.filter(|p| p.relation == ClusterRelation::Same).all(|p| !p.has_quorum)
         && may_run.any(|peer| peer.running().is_none_or(|etcd| etcd.has_lost_writes.is_none()))
 }
 

@@ -4,8 +4,8 @@ use itertools::Itertools;
 
 use super::advice::{advise, advise_new_cluster, stop_silent_members};
 use super::choice::{Repair, RepairSource, choose_repair};
+use super::cluster_relation::{ClusterRelation, RunningPeer, running_peers, started_members};
 use super::copies::{describe_newer, diagnose_on, labels};
-use super::sides::{RunningPeer, Side, running_peers, started_members};
 use crate::advice::next_step::NextStep;
 use crate::model::host::repair::{OwnData, OwnRole, Peer, PeerState, RepairEvidence};
 use crate::model::keys::revisions::format_revision;
@@ -107,7 +107,10 @@ fn join<'a>(peers: impl IntoIterator<Item = &'a RunningPeer<'a>>) -> Sentence {
 
 /// A cluster that does not list this host cannot be split by a restore of a file.
 fn is_apart(p: &RunningPeer<'_>, request: &ClusterRequest<'_>) -> bool {
-    !request.is_recovery && p.side != Side::Own && p.entry.is_none() && !p.etcd.members.is_empty()
+    !request.is_recovery
+        && p.relation != ClusterRelation::Same
+        && p.entry.is_none()
+        && !p.etcd.members.is_empty()
 }
 
 /// Blocks a new cluster while the old one works or can work again.
@@ -120,8 +123,8 @@ fn find_better_repair(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -
         choice.repair = Repair::Mount(path.clone());
     }
     let mut left_out = running.iter().filter(|p| !request.includes(p.peer) && !is_apart(p, request));
-    let quorum = join(left_out.clone().filter(|p| p.has_quorum && p.side != Side::Emptied));
-    let of_own_side = join(left_out.clone().filter(|p| p.side == Side::Own));
+    let quorum = join(left_out.clone().filter(|p| p.has_quorum && p.relation != ClusterRelation::Emptied));
+    let of_own_side = join(left_out.clone().filter(|p| p.relation == ClusterRelation::Same));
     let is_unproven = left_out.all(|p| p.etcd.has_leader.is_none());
     let mut next = advise(evidence, &choice);
     if matches!(choice.repair, Repair::ChooseData { .. }) {
@@ -212,7 +215,8 @@ fn check_wal(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<
 fn check_source(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
     let file = evidence.best_current_copy().cloned().map(RepairSource::File);
     let running = running_peers(evidence);
-    let members = running.iter().filter(|p| p.side == Side::Own).filter_map(RepairSource::from_peer);
+    let members =
+        running.iter().filter(|p| p.relation == ClusterRelation::Same).filter_map(RepairSource::from_peer);
     let source = members.chain(file).max_by_key(RepairSource::revision)?;
     let newer = source.revision().filter(|newer| request.is_recovery && *newer > request.revision)?;
     let (place, first) = match &source {
@@ -277,7 +281,7 @@ fn check_running(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Vec
 fn is_in_old_cluster(p: &RunningPeer<'_>) -> bool {
     // Members that are already restored list this host without its client URLs.
     let has_joined = p.entry.is_none_or(|entry| !entry.client_urls.is_empty());
-    p.side == Side::Diverged || p.side == Side::Own && has_joined
+    p.relation == ClusterRelation::Diverged || p.relation == ClusterRelation::Same && has_joined
 }
 
 fn check_left_out(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Vec<Objection> {

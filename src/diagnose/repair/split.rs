@@ -17,7 +17,7 @@ const DEFAULT_PEER_PORT: u16 = 2380;
 
 /// Returns the steps if the log of `member` shows an etcd that its cluster does not know.
 /// The lines are the same if `member` has started empty, and the senders are the real cluster.
-pub fn advise_on_unknown_side(evidence: &ClusterEvidence, member: Option<&MemberView>) -> NextStep {
+pub fn advise_on_unknown_cluster(evidence: &ClusterEvidence, member: Option<&MemberView>) -> NextStep {
     let mut next = NextStep::from("stop nothing yet: the other side may be the cluster with your data");
     if evidence.installation().row().can_inspect_host {
         let port = member.and_then(peer_port).unwrap_or(DEFAULT_PEER_PORT);

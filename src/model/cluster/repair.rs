@@ -15,11 +15,11 @@ fn short_name(view: &ClusterView, name: &UntrustedText) -> Option<UntrustedText>
 
 /// The voters that serve without the member of this host.
 /// They get no row: nothing proves who they are, so no plan may use them.
-pub(crate) struct SurveyedQuorum {
+pub(crate) struct PeerQuorum {
     labels: Vec<String>,
 }
 
-impl fmt::Display for SurveyedQuorum {
+impl fmt::Display for PeerQuorum {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verb = if self.labels.len() == 1 { "responds and has" } else { "respond and have" };
         write!(f, "{} {verb} a leader", self.labels.join(", "))
@@ -32,8 +32,8 @@ impl ClusterEvidence {
         self.row_of(etcd).is_some_and(MemberView::is_down) && self.members.len() == 1
     }
 
-    /// Returns the quorum that the survey has found, if the polls cannot show it.
-    pub(crate) fn surveyed_quorum(&self) -> Option<SurveyedQuorum> {
+    /// Returns the quorum that the peer check has found, if the polls cannot show it.
+    pub(crate) fn peer_quorum(&self) -> Option<PeerQuorum> {
         let etcd = self.local_etcd.as_deref()?;
         if !self.has_only_stopped_member(etcd) {
             return None;
@@ -41,11 +41,11 @@ impl ClusterEvidence {
         let mut evidence = etcd.repair.clone()?;
         evidence.set_labels(self);
         let labels = evidence.serving_majority()?.iter().map(|peer| peer.label().to_string()).collect();
-        Some(SurveyedQuorum { labels })
+        Some(PeerQuorum { labels })
     }
 
-    pub(crate) fn has_surveyed_quorum(&self) -> bool {
-        self.surveyed_quorum().is_some()
+    pub(crate) fn has_peer_quorum(&self) -> bool {
+        self.peer_quorum().is_some()
     }
 
     /// Returns what an empty list of alarms means. Without a quorum, a member may not know the newest alarms.
@@ -59,7 +59,7 @@ impl ClusterEvidence {
             }
         } else if self.is_gap() {
             "unknown: no data"
-        } else if self.has_surveyed_quorum() {
+        } else if self.has_peer_quorum() {
             "none reported by the healthy members"
         } else if !self.has_responses() {
             "unknown: no member responds"

@@ -91,7 +91,7 @@ pub fn assess_cluster(evidence: &ClusterEvidence) -> Verdict {
     if let Some(reason) = evidence.describe_cut_off() {
         return Verdict::new(VerdictKind::NoLeader, reason);
     }
-    if let Some(quorum) = evidence.surveyed_quorum() {
+    if let Some(quorum) = evidence.peer_quorum() {
         let parts = problems(evidence).into_iter().chain([sentence!("{quorum}")]);
         return Verdict::new(VerdictKind::Degraded, Sentence::from_clauses(parts));
     }

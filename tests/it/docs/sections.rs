@@ -102,7 +102,7 @@ fn describe_cause(cause: Cause) -> String {
     let advice = cause.advice(&InstallationKind::Systemd.into());
     let advice = advice.map(|next| next.print(Reader::Shell, &ConnectionFlags::default()).to_string());
     let next = advice.as_deref().unwrap_or(match row.remedy {
-        Remedy::OneCluster | Remedy::UnknownSide => {
+        Remedy::OneCluster | Remedy::UnknownCluster => {
             "[compare both sides](../runbooks/member-down.md#another-cluster-sends-to-a-member)"
         }
         _ => "see [new data for a member](../runbooks/member-down.md#new-data-for-a-member)",

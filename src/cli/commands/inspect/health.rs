@@ -154,7 +154,7 @@ impl Health {
         match self.verdict.kind {
             _ if self.members.iter().all(|m| m.is_exempt) => PluginStatus::Unknown,
             VerdictKind::Warning if self.members.iter().all(|m| m.is_learner) => PluginStatus::Warning,
-            // Only the survey has reached the members that serve.
+            // Only the peer check has reached the members that serve.
             VerdictKind::Degraded if self.members.iter().all(|m| !m.state.is_responding()) => {
                 PluginStatus::Warning
             }

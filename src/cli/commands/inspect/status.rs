@@ -90,11 +90,7 @@ pub async fn fetch(settings: &Settings, access: ConnectionOptions, reach: Reach)
 
 impl StatusReport {
     pub fn exit(&self) -> Exit {
-        if is_reachable(&self.view) || self.view.has_surveyed_quorum() {
-            Exit::Done
-        } else {
-            Exit::Unreachable
-        }
+        if is_reachable(&self.view) || self.view.has_peer_quorum() { Exit::Done } else { Exit::Unreachable }
     }
 }
 

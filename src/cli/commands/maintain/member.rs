@@ -265,8 +265,8 @@ fn list(settings: &Settings) -> Result<Exit> {
     let width = terminal_width(std::io::stdout());
     let text = format_members(view, width) + &prefixed("", wrap_note(verdict_line(verdict), width));
     print_result(output_format(settings), &text, &status::json(view, verdict))?;
-    // The survey gives a verdict, but no member list.
-    Ok(if view.has_surveyed_quorum() { Exit::Unreachable } else { report.exit() })
+    // The peer check gives a verdict, but no member list.
+    Ok(if view.has_peer_quorum() { Exit::Unreachable } else { report.exit() })
 }
 
 fn member_row(evidence: &ClusterEvidence, m: &MemberView) -> [String; 6] {

@@ -21,7 +21,7 @@ use crate::host::data::restore::resolve;
 use crate::host::static_pods::StaticPods;
 use crate::ops::operations::restore::{GuidedRequest, MemberRestore, RestoreId, RestoreRequest};
 use crate::os::require_linux;
-use crate::poll::survey::SurveyOptions;
+use crate::poll::peer_check::PeerCheckOptions;
 use method::RestoreMethod;
 use steps::{RestoreRunArgs, check_and_restore};
 
@@ -120,7 +120,7 @@ pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestore
         survivor: None,
         installation: all.as_ref().unwrap_or(settings).chosen_installation(),
         connection: all.as_ref().map(|all| all.connection_flags(&all.endpoints.value)).unwrap_or_default(),
-        survey: SurveyOptions::new(all.as_ref().unwrap_or(settings)),
+        peer_check: PeerCheckOptions::new(all.as_ref().unwrap_or(settings)),
     })?;
     run_async(check_and_restore(settings, &args.run, &restore))
 }

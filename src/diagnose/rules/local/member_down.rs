@@ -15,7 +15,7 @@ use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::{Finding, Layer, MemberKey, OutageRole, Pane, RuleId};
 use crate::diagnose::repair::{
     ClusterRequest, ObjectionKind, REMOVE_FORCE_FLAG, Repair, RepairChoice, advise,
-    advise_on_uncompared_member, advise_on_unknown_side, advise_revert, check_new_cluster, choose_repair,
+    advise_on_uncompared_member, advise_on_unknown_cluster, advise_revert, check_new_cluster, choose_repair,
     copy_first, describe_cause, needs_choice_before_start, repair_evidence, started_members,
 };
 use crate::diagnose::rules::data::split;
@@ -417,7 +417,7 @@ fn from_log(input: &Evidence<'_>, etcd: &LocalEtcd, state: &str, error: &LogErro
             format!("this member is restored: restore the others too, with --restore-id={}", restore.id)
                 .into()
         }
-        _ if !etcd.installation.row().can_inspect_host => advise_on_unknown_side(input.view, None),
+        _ if !etcd.installation.row().can_inspect_host => advise_on_unknown_cluster(input.view, None),
         _ => NextStep::shell("find the member with the wrong data", "etcdtop diagnose").on("the other hosts"),
     };
     // A failed start creates an empty db in the place of a missing one.

@@ -51,7 +51,7 @@ impl<'a> LinkedMember<'a> {
         let links = self.links_where(|link| match link.state {
             LinkState::Opening if link.has_incoming && self.is_new(link) => true,
             LinkState::Open | LinkState::Unknown => false,
-            _ => self.surveyed(link).is_some_and(|etcd| etcd.is_peer_port_closed),
+            _ => self.checked_peer(link).is_some_and(|etcd| etcd.is_peer_port_closed),
         });
         let waiting = self.waiting_at(&links)?;
         let urls = links.iter().flat_map(|link| &link.urls);
@@ -126,13 +126,13 @@ impl<'a> LinkedMember<'a> {
         members.find(|m| link.leads_to(&m.peer_urls) || m.distinct_name.as_ref() == Some(&link.name))
     }
 
-    fn surveyed(&self, link: &PeerLink) -> Option<&'a RunningEtcd> {
+    fn checked_peer(&self, link: &PeerLink) -> Option<&'a RunningEtcd> {
         self.etcd.repair.as_ref()?.peers.iter().find(|peer| link.leads_to(&peer.record.peer_urls))?.running()
     }
 
     fn is_running(&self, link: &PeerLink) -> bool {
         self.peer(link).is_some_and(|m| m.state.is_healthy() || m.may_wait_for_peers())
-            || self.surveyed(link).is_some()
+            || self.checked_peer(link).is_some()
     }
 
     /// Returns whether the peer answers, and lists this member. A peer that hangs has an open port too.
@@ -140,7 +140,7 @@ impl<'a> LinkedMember<'a> {
         if self.row.listed && self.peer(link).is_some_and(|m| m.state.is_responding()) {
             return true;
         }
-        let Some(peer) = self.surveyed(link) else { return false };
+        let Some(peer) = self.checked_peer(link) else { return false };
         peer.members.iter().any(|m| m.has_peer_url(&self.etcd.peer_urls))
     }
 

@@ -134,9 +134,9 @@ fn is_still_joining(evidence: &ClusterEvidence, m: &MemberView) -> bool {
     log.times_of(LogEvent::Started).next_back() > log.times_of(LogEvent::Ready).next_back()
 }
 
-/// Returns whether neither the polls nor the survey have found a cluster that works.
+/// Returns whether neither the polls nor the peer check have found a cluster that works.
 pub fn has_outage(evidence: &ClusterEvidence) -> bool {
-    evidence.outage().is_some() && !evidence.has_surveyed_quorum()
+    evidence.outage().is_some() && !evidence.has_peer_quorum()
 }
 
 pub fn is_closed_on_loopback(m: &MemberView) -> bool {

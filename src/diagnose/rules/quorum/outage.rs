@@ -77,7 +77,7 @@ pub const RULES: &[Rule] = &[
 
 fn unreachable(input: &Evidence<'_>, found: &mut FindingCollector) {
     let Some(outage @ Outage::Unreachable) = input.view.outage() else { return };
-    if input.view.has_surveyed_quorum() {
+    if input.view.has_peer_quorum() {
         return;
     }
     if let Some(shortage) = FileShortage::find(input) {

@@ -13,14 +13,14 @@ use crate::host::{DataReader, EtcdSetup, HostFiles, MemberFiles, read_repair_evi
 use crate::model::ConnectionFlags;
 use crate::model::host::repair::RepairEvidence;
 use crate::model::installation::Installation;
-use crate::poll::survey::SurveyOptions;
+use crate::poll::peer_check::PeerCheckOptions;
 
 pub struct ManualRecovery {
     pub installation: Installation,
     pub manual: &'static Manual,
     /// `None` if this host has no member.
     pub setup: Option<EtcdSetup>,
-    pub survey: SurveyOptions,
+    pub peer_check: PeerCheckOptions,
     pub connection: ConnectionFlags,
 }
 
@@ -82,13 +82,13 @@ impl ManualRecovery {
             is_copy_needed: true,
         };
         let mut evidence =
-            read_repair_evidence(&HostFiles::this(), files, &self.survey.memory(true), &mut reader);
+            read_repair_evidence(&HostFiles::this(), files, &self.peer_check.memory(true), &mut reader);
         evidence.own.setup.installation = self.installation.clone();
         let credentials = setup.peer_credentials();
         if is_running {
-            self.survey.ask_own_member(&mut evidence, credentials.as_ref()).await;
+            self.peer_check.ask_own_member(&mut evidence, credentials.as_ref()).await;
         }
-        self.survey.ask_peers(&mut evidence, credentials.as_ref()).await;
+        self.peer_check.ask_peers(&mut evidence, credentials.as_ref()).await;
         Some(evidence)
     }
 }

@@ -122,7 +122,7 @@ impl MemberRestore {
 
     async fn collect_evidence(&self) -> RepairEvidence {
         let host = HostFiles::this();
-        let options = &self.request.survey;
+        let options = &self.request.peer_check;
         let setups: Vec<_> = stored_setups(&host).collect();
         let setup = setups.iter().find(|setup| has_data_dir(setup, &self.data.path));
         let container = if setup.is_none() { container_with_data(&host, &self.data.path) } else { None };

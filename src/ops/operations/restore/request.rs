@@ -9,7 +9,7 @@ use super::survivor::Survivor;
 use crate::host::static_pods::StaticPods;
 use crate::model::ConnectionFlags;
 use crate::model::installation::InstallationKind;
-use crate::poll::survey::SurveyOptions;
+use crate::poll::peer_check::PeerCheckOptions;
 use crate::snapshot::hex;
 
 /// A field that is `None` or empty is taken from etcd's static pod, the metadata file or an earlier run.
@@ -33,7 +33,7 @@ pub struct RestoreRequest {
     pub survivor: Option<Survivor>,
     /// The printed commands reach the restored cluster with these flags.
     pub connection: ConnectionFlags,
-    pub survey: SurveyOptions,
+    pub peer_check: PeerCheckOptions,
     /// The value of `--installation`.
     pub installation: Option<InstallationKind>,
 }

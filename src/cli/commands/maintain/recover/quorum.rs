@@ -20,7 +20,7 @@ use crate::ops::operations::restore::{MemberRestore, RestoreError, RestoreReques
 use crate::ops::plan::conditions::Refusal;
 use crate::ops::plan::planner::PlanError;
 use crate::os::require_linux;
-use crate::poll::survey::SurveyOptions;
+use crate::poll::peer_check::PeerCheckOptions;
 
 #[derive(Args, Debug)]
 pub struct QuorumArgs {
@@ -79,7 +79,7 @@ pub(super) fn run(settings: &Settings, args: &QuorumArgs) -> Result<Exit> {
         survivor: Some(survivor),
         installation: settings.chosen_installation(),
         connection: settings.connection_flags(&settings.endpoints.value),
-        survey: SurveyOptions::new(settings),
+        peer_check: PeerCheckOptions::new(settings),
     })?;
     run_async(check_and_restore(settings, &args.run, &restore))
 }

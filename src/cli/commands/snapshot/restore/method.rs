@@ -16,8 +16,8 @@ use crate::model::installation::{Installation, InstallationKind};
 use crate::model::text::printable;
 use crate::ops::operations::restore::ManualRecovery;
 use crate::ops::plan::PreflightCheck;
+use crate::poll::peer_check::PeerCheckOptions;
 use crate::poll::remembered_installation;
-use crate::poll::survey::SurveyOptions;
 
 /// The ways to a new cluster in which etcdtop changes no file.
 pub enum RestoreMethod {
@@ -36,7 +36,7 @@ impl RestoreMethod {
                 installation,
                 manual: manuals.of(procedure),
                 setup,
-                survey: SurveyOptions::new(settings),
+                peer_check: PeerCheckOptions::new(settings),
                 connection: settings.connection_flags(&settings.endpoints.value),
             }))),
         }

@@ -31,15 +31,15 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 const DIRECTORIES_FILE: &str = "snapshot-directories.json";
 const MAX_DIRECTORIES: usize = 8;
 
-/// The settings for a survey. The default has no certificates and no memory.
+/// The settings for a peer check. The default has no certificates and no memory.
 #[derive(Clone, Debug, Default)]
-pub struct SurveyOptions {
+pub struct PeerCheckOptions {
     client: ConnectionOptions,
     known_members: Vec<MemberRecord>,
     snapshot_directory: Option<PathBuf>,
 }
 
-impl SurveyOptions {
+impl PeerCheckOptions {
     /// Takes the TLS files of the settings, but no user and no password.
     pub fn new(settings: &Settings) -> Self {
         let tls = TlsFiles {

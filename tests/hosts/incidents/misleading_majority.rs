@@ -1,4 +1,4 @@
-//! The side that looks wrong has the data.
+//! The members that look wrong have the data.
 
 use super::{
     Diagnosis, WIPE, diagnose, expect_keys, join_with, make_cluster, put_keys, restart_after, run_on,

@@ -6,8 +6,8 @@ use crate::model::membership::MemberRecord;
 use crate::model::{MemberId, Revision, UntrustedText};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Side {
-    Own,
+pub(super) enum ClusterRelation {
+    Same,
     /// A cluster from before or after a restore, or the cluster that has removed the member of this host.
     Other,
     /// A member that has lost its data, and has started alone.
@@ -22,7 +22,7 @@ pub(super) enum Side {
 pub(super) struct RunningPeer<'a> {
     pub(super) peer: &'a Peer,
     pub(super) etcd: &'a RunningEtcd,
-    pub(super) side: Side,
+    pub(super) relation: ClusterRelation,
     /// Its entry for the peer URL of this host.
     pub(super) entry: Option<&'a MemberRecord>,
     /// Whether it has a leader. If it does not say so, whether enough voters of its cluster run.
@@ -83,17 +83,17 @@ fn classify<'a>(evidence: &RepairEvidence, peer: &'a Peer, etcd: &'a RunningEtcd
         is_real_cluster || has_same_id != Some(false) && lists_member(etcd, own) && !is_former_peer;
     let is_new_cluster = entry.is_some_and(is_awaited)
         && (is_first_start(evidence, etcd) || etcd.revision == Some(Revision(1)));
-    let side = if (has_own_ids || is_new_cluster) && has_diverged(evidence, etcd, entry) {
-        Side::Diverged
+    let relation = if (has_own_ids || is_new_cluster) && has_diverged(evidence, etcd, entry) {
+        ClusterRelation::Diverged
     } else if has_own_ids {
-        Side::Own
+        ClusterRelation::Same
     } else if has_started_empty(evidence, etcd) {
-        Side::Emptied
+        ClusterRelation::Emptied
     } else {
-        Side::Other
+        ClusterRelation::Other
     };
     let has_quorum = etcd.has_leader.unwrap_or_else(|| has_enough_voters(evidence, peer, etcd));
-    Some(RunningPeer { peer, etcd, side, entry, has_quorum })
+    Some(RunningPeer { peer, etcd, relation, entry, has_quorum })
 }
 
 /// Without a leader, a low revision can be a lag. So it counts only with a second sign of an empty start.
@@ -201,6 +201,7 @@ pub(super) fn voter_count(evidence: &RepairEvidence) -> usize {
 /// Returns the members that run with the data from before the restore of this host.
 pub fn old_members(evidence: &RepairEvidence) -> Vec<&Peer> {
     let running = running_peers(evidence).into_iter();
-    let old = running.filter(|p| p.side == Side::Other && !p.peer.is_listed && p.entry.is_some());
+    let old =
+        running.filter(|p| p.relation == ClusterRelation::Other && !p.peer.is_listed && p.entry.is_some());
     old.map(|p| p.peer).collect()
 }
