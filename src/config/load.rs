@@ -96,7 +96,8 @@ pub fn load_for_pods(inputs: &Inputs<'_>) -> Result<Settings, ConfigError> {
     Ok(Settings { context: None, ..settings })
 }
 
-fn named_file(named: Option<&Path>, env: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
+/// Returns the config file of `--config` or `ETCDTOP_CONFIG`. `named` is the value of the flag.
+pub fn named_file(named: Option<&Path>, env: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
     let in_env = env("ETCDTOP_CONFIG").filter(|p| !p.is_empty()).map(PathBuf::from);
     named.map(Path::to_owned).or(in_env)
 }

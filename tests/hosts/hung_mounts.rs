@@ -174,6 +174,7 @@ fn job_gives_up_a_hung_target_without_entering_it() {
     mount_and_hang(m1);
     let job = "flock -n /run/backup.lock etcdtop snapshot";
     m1.try_run(&format!("{job} save /mnt/hung/etcd/ --timeout=3s")).expect_code(3).expect_text("/mnt/hung");
+    m1.try_run(&format!("ETCDTOP_CONFIG=/mnt/hung/a.toml {job} save --timeout=3s")).expect_code(2);
     m1.run(&format!("{job} save /root/a.db"));
     m1.try_run(&format!("{job} copy /root/a.db /mnt/hung --timeout=3s")).expect_code(1);
     m1.run("flock -n /run/backup.lock true");

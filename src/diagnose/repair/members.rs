@@ -80,25 +80,39 @@ pub fn advise_on_moved_member(evidence: &ClusterEvidence, m: &MemberView) -> Nex
 /// Returns the steps for a host that has no member, so its data directory is unknown.
 /// `files` are the snapshots that fit.
 pub fn advise_remote_restore(evidence: &ClusterEvidence, files: &[DataCopy]) -> NextStep {
-    if files.len() > 1 {
-        return advise_remote_choice(evidence, files);
-    }
-    let file = files.first().map(|copy| quoted_path(&copy.path));
+    let restore = if files.len() > 1 {
+        advise_remote_choice(evidence, files)
+    } else {
+        advise_only_file(evidence, files.first())
+    };
+    let Some(held) = files.iter().find(|copy| copy.is_held) else { return restore };
+    // This host has not read the snapshots of other tools, or compressed ones.
+    let list = format!("snapshot list {}", quoted_path(held.path.parent().unwrap_or(&held.path)));
+    let rows = files.iter().map(|copy| CopyRow::from_file(copy, evidence.at));
+    NextStep::offline("see why a snapshot is held, and which newer ones exist", list)
+        .then(restore)
+        .with_copies(rows.collect())
+}
+
+fn advise_only_file(evidence: &ClusterEvidence, copy: Option<&DataCopy>) -> NextStep {
+    let file = copy.map(|copy| quoted_path(&copy.path));
+    let is_held = copy.is_some_and(|copy| copy.is_held);
+    let snapshot = if is_held { "the held snapshot" } else { "the last good snapshot" };
     let installation = evidence.installation();
     // Without a known file, the hosts may have a better copy.
     if let Some(manual) = installation.manual(Procedure::Restore)
         && (file.is_some() || !installation.row().can_inspect_host)
     {
         let file = file.map(|file| format!(", {file}")).unwrap_or_default();
-        return NextStep::from(format!("restore the last good snapshot{file}")).then(manual);
+        return NextStep::from(format!("restore {snapshot}{file}")).then(manual);
     }
     if !installation.row().can_inspect_host {
         let command = format!("snapshot restore --dry-run {}", file.as_deref().unwrap_or("FILE"));
-        return NextStep::etcdtop("get the steps to restore the last good snapshot", command);
+        return NextStep::etcdtop(format!("get the steps to restore {snapshot}"), command);
     }
     let Some(file) = file else { return compare_on_member_host() };
     compare_on_member_host().then(NextStep::offline(
-        "if it finds no newer data, copy the last good snapshot there, and read the plan",
+        format!("if it finds no newer data, copy {snapshot} there, and read the plan"),
         format!("snapshot restore --dry-run {file}"),
     ))
 }
@@ -128,6 +142,5 @@ fn advise_remote_choice(evidence: &ClusterEvidence, files: &[DataCopy]) -> NextS
     } else {
         "choose only one snapshot: a restore loses all writes that its file lacks".into()
     };
-    let rows = files.iter().map(|copy| CopyRow::from_file(copy, evidence.at));
-    first.then_one_of(choices).with_copies(rows.collect())
+    first.then_one_of(choices)
 }

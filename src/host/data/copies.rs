@@ -174,8 +174,9 @@ impl ClusterIdentity<'_> {
             kind,
             is_current,
             has_same_id,
+            has_metadata: saved.metadata.is_some(),
             is_verified: saved.warning().is_none(),
-            is_held: saved.hold.is_some(),
+            is_held: saved.is_held(),
             keys_without_lease: saved.keys_without_lease(),
         })
     }
@@ -222,6 +223,7 @@ fn read_old_data(db: &Path) -> Option<DataCopy> {
         kind: CopyKind::OldData,
         is_current: false,
         has_same_id: false,
+        has_metadata: false,
         is_verified: false,
         is_held: false,
         keys_without_lease: None,

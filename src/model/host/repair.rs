@@ -262,6 +262,8 @@ pub struct DataCopy {
     pub is_current: bool,
     /// Whether it has the id of the present cluster. A wipe keeps the id, and two clusters can share one.
     pub has_same_id: bool,
+    /// Whether etcdtop has saved it. That save has compared it with the snapshot before it.
+    pub has_metadata: bool,
     pub is_verified: bool,
     /// Whether it is the last snapshot before a data loss. Later copies lack some of its data.
     pub is_held: bool,
@@ -357,21 +359,23 @@ impl RepairEvidence {
     /// Returns the files that a restore can use. Only the operator can choose among them:
     /// no number shows whether keys were lost, or were deleted on purpose.
     ///
-    /// They are [`Self::best_copy`], each held snapshot, and the last snapshot of the cluster.
+    /// They are [`Self::best_copy`], each held snapshot, and the last snapshots of the cluster.
     /// Current files come first, each group with the newest first.
     pub fn restore_candidates(&self) -> Vec<&DataCopy> {
         let Some(best) = self.best_copy() else { return Vec::new() };
         let mut candidates = vec![best];
         candidates.extend(self.copies.iter().filter(|copy| copy.is_held));
-        if let Some(last) = self.last_snapshot() {
+        let last_snapshots = self.last_snapshots();
+        if last_snapshots.is_empty() {
+            // A new host does not know the id of its cluster.
+            let newer = self.snapshots().filter(|copy| copy.written_at > best.written_at);
+            candidates.extend(newer.max_by_key(|copy| copy.written_at));
+        }
+        for last in last_snapshots {
             let is_part_of_best = last.is_current && last.written_at < best.written_at;
             if !is_part_of_best {
                 candidates.push(last);
             }
-        } else {
-            // A new host does not know the id of its cluster.
-            let newer = self.snapshots().filter(|copy| copy.written_at > best.written_at);
-            candidates.extend(newer.max_by_key(|copy| copy.written_at));
         }
         candidates.sort_by_key(|copy| (!copy.is_current, Reverse(copy.written_at), &copy.path));
         candidates.dedup();
@@ -379,9 +383,9 @@ impl RepairEvidence {
     }
 
     /// Returns the files that the operator may prefer to the db of this host.
-    /// Empty unless the revision of that db has fallen, or the last snapshot does not match it.
+    /// Empty unless the revision of that db has fallen, or one of the last snapshots does not match it.
     pub fn alternatives_to_own_db(&self) -> Vec<&DataCopy> {
-        let has_other_history = self.last_snapshot().is_some_and(|last| !last.is_current);
+        let has_other_history = self.last_snapshots().iter().any(|last| !last.is_current);
         if self.fallen_revision().is_none() && !has_other_history {
             return Vec::new();
         }
@@ -391,9 +395,14 @@ impl RepairEvidence {
         files
     }
 
-    /// Returns the newest snapshot with the id of the cluster.
-    fn last_snapshot(&self) -> Option<&DataCopy> {
-        self.snapshots().filter(|copy| copy.has_same_id).max_by_key(|copy| copy.written_at)
+    /// Returns the newest snapshot with the id of the cluster, and the newest of those that etcdtop has saved.
+    /// Another tool makes no hold, so its snapshot can be from after a data loss.
+    fn last_snapshots(&self) -> Vec<&DataCopy> {
+        let with_same_id = || self.snapshots().filter(|copy| copy.has_same_id);
+        let last = with_same_id().max_by_key(|copy| copy.written_at);
+        let last_of_etcdtop =
+            with_same_id().filter(|copy| copy.has_metadata).max_by_key(|copy| copy.written_at);
+        last.into_iter().chain(last_of_etcdtop).collect()
     }
 
     fn snapshots(&self) -> impl Iterator<Item = &DataCopy> {

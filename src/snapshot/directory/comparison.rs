@@ -91,8 +91,8 @@ impl NewSnapshot<'_> {
         count
     }
 
-    /// Another tool may have saved the cluster after its data loss.
-    /// So the previous snapshot of etcdtop is always compared, and later ones of other tools too.
+    /// Compares the new snapshot with the previous one of etcdtop, and with later ones of other tools.
+    /// Both count, because another tool may have saved the cluster before or after its data loss.
     fn find_last_before_loss(
         &self,
         saved: &[SavedSnapshot],
@@ -113,23 +113,31 @@ impl NewSnapshot<'_> {
             found.extend(self.hold_for_loss(latest, open(&latest.path).as_ref(), loss_number));
         }
 
-        let of_other_tools = saved.iter().filter(|s| s.metadata.is_none() && self.is_earlier(s));
-        let later = of_other_tools.filter(|s| latest.is_none_or(|latest| latest.taken_at <= s.taken_at));
-        for old in later.take(MAX_OTHER_FILES) {
-            let Some(file) = open(&old.path) else { continue };
-            if file.trailer().is_none() || !is_of_cluster(&file, &self.members(), None) {
-                continue;
-            }
+        // Only a known data loss is a reason to look further back than the newest file of another tool.
+        let depth = if found.is_empty() { 1 } else { MAX_OTHER_FILES };
+        for (old, file) in self.open_files_of_other_tools(saved, open, latest).take(depth) {
             if let Some(hold) = self.hold_for_loss(old, Some(&file), loss_number) {
                 found.push(hold);
                 break;
             }
-            // Only a known data loss is a reason to look further back.
-            if found.is_empty() {
-                break;
-            }
         }
         found
+    }
+
+    /// Opens the snapshots of the cluster that other tools have saved since `latest`, the newest first.
+    fn open_files_of_other_tools<'s>(
+        &'s self,
+        saved: &'s [SavedSnapshot],
+        open: OpenFile<'s>,
+        latest: Option<&'s SavedSnapshot>,
+    ) -> impl Iterator<Item = (&'s SavedSnapshot, Snapshot)> {
+        saved
+            .iter()
+            .filter(|s| s.metadata.is_none() && self.is_earlier(s))
+            .filter(move |s| latest.is_none_or(|latest| latest.taken_at <= s.taken_at))
+            .take(MAX_OTHER_FILES)
+            .filter_map(move |s| Some((s, open(&s.path)?)))
+            .filter(|(_, file)| file.trailer().is_some() && is_of_cluster(file, &self.members(), None))
     }
 
     /// Returns `None` if the new snapshot has lost no data of `old`, or if `old` is held already.
@@ -202,7 +210,7 @@ impl NewSnapshot<'_> {
 
     fn compare_existing_file(&self, saved: &[SavedSnapshot], open: OpenFile<'_>) -> ExistingFile {
         let Some(old) = saved.iter().find(|s| s.path == self.path) else { return ExistingFile::Missing };
-        if old.hold.is_some() {
+        if old.is_held() {
             return ExistingFile::Held;
         }
         let Some(file) = open(&old.path) else { return ExistingFile::Unreadable };

@@ -47,6 +47,9 @@ pub struct SavedSnapshot {
     /// Set if the snapshot is the last one before a data loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<Hold>,
+    /// Its hold file exists, but cannot be read.
+    #[serde(skip)]
+    pub has_unreadable_hold: bool,
 }
 
 /// A stamp has the device, the inode, and the modification time in nanoseconds.
@@ -63,6 +66,11 @@ impl SavedSnapshot {
     /// Returns whether the snapshot was verified when it was saved or later, and has not changed since.
     pub(crate) const fn is_verified(&self) -> bool {
         self.metadata.is_some() && self.problem.is_none()
+    }
+
+    /// Returns whether only the operator may remove the file.
+    pub(crate) const fn is_held(&self) -> bool {
+        self.hold.is_some() || self.has_unreadable_hold
     }
 
     /// Returns the number of earlier data losses and the revision. Unlike a clock, this pair never goes back.
@@ -189,10 +197,10 @@ fn read_saved(directory: &Directory, path: PathBuf, stat: &fs::Metadata) -> Save
             (None, Some(FileProblem::Unverified(format!("its metadata file {}: {reason}", file.display()))))
         }
     };
-    let hold = Hold::read(directory, &path).unwrap_or_else(|e| {
+    let hold = Hold::read(directory, &path);
+    if let Err(e) = &hold {
         problem = Some(FileProblem::Unverified(format!("its hold cannot be read: {e}")));
-        None
-    });
+    }
     let is_damaged = matches!(problem, Some(FileProblem::Damaged(_)));
     let problem = problem.map(|(FileProblem::Damaged(text) | FileProblem::Unverified(text))| text);
     // Otherwise a clock that was wrong once would make it the newest snapshot for a long time.
@@ -209,7 +217,8 @@ fn read_saved(directory: &Directory, path: PathBuf, stat: &fs::Metadata) -> Save
         is_damaged,
         is_modified,
         stamp,
-        hold,
+        has_unreadable_hold: hold.is_err(),
+        hold: hold.unwrap_or_default(),
         ..SavedSnapshot::default()
     }
 }

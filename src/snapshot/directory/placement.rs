@@ -5,7 +5,8 @@
 //! 2. A held file is never replaced. If it has the name of the new snapshot, it is renamed.
 //! 3. Another file with that name is replaced only if it is a snapshot of the same cluster, and:
 //!    - the new snapshot has its data, or
-//!    - it is from before a data loss that rule 1 has already covered.
+//!    - it is from before a detected data loss, so rule 1 has held a later file, or
+//!    - it has data that the new snapshot has lost, and the operator uses `--no-hold`.
 //!
 //! Example: a job saves to `mon.db`, `tue.db` and so on, and the cluster is wiped before the save of Wednesday.
 //!

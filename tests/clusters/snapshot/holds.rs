@@ -59,6 +59,14 @@ async fn later_installations_with_as_many_keys_end_no_hold() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn file_with_an_unreadable_hold_is_not_replaced() {
+    let host = SavingHost::new().await;
+    host.put(&["a"]);
+    host.expect(&format!("{SAVE} s.db; cp s.db good; echo damaged >.s.db.hold; {SAVE} s.db"), 0, "");
+    host.expect("cmp good s.db.held-1", 0, "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn no_hold_makes_no_hold_and_ends_none() {
     let mut host = SavingHost::new().await;
     host.put_many("a", 300, 0).await;

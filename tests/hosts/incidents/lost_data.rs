@@ -97,6 +97,7 @@ fn forgotten_hold_of_junk_does_not_hide_the_good_snapshots() {
 }
 
 /// The 25 writes stay below the revision of the first snapshot, and pass that of the second.
+/// In the second case, the job of another tool has saved the wiped cluster too.
 #[test]
 fn wiped_member_that_got_writes_and_stopped_is_restored_from_its_snapshot() {
     for keys in [30, 10] {
@@ -107,6 +108,9 @@ fn wiped_member_that_got_writes_and_stopped_is_restored_from_its_snapshot() {
         restart_after(m1, "rm -r /var/lib/etcd/member");
         wait_until_healthy(hosts);
         put_keys(m1, "agent", 25);
+        if keys == 10 {
+            m1.run(&etcdctl(m1, "snapshot save /var/backups/cron.db"));
+        }
         m1.run("systemctl stop etcd");
 
         let found = diagnose(m1).expect_state(&good, "same id");

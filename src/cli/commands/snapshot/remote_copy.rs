@@ -97,6 +97,7 @@ impl RemoteListing<'_> {
         };
         let hold = self.read_json(&Hold::path_of(name)).await?;
         let mut saved = SavedSnapshot { path: name.to_owned(), hold, ..SavedSnapshot::default() };
+        saved.has_unreadable_hold = saved.hold.is_none() && self.names.contains(&Hold::path_of(name));
         if let Some(metadata) = metadata {
             saved.taken_at = metadata.taken_at;
             saved.size = Bytes(metadata.size.0.saturating_add(TRAILER_SIZE as u64));

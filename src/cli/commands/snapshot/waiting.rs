@@ -13,7 +13,7 @@ use crate::cli::global_args::GlobalArgs;
 use crate::cli::runtime::{
     Deadline, Interruption, NEEDED_PATH_TIMEOUT, run_async, unless_interrupted, wait_for_end,
 };
-use crate::config::{Origin, Settings, config_path, env};
+use crate::config::{Origin, Settings, config_path, env, named_file};
 use crate::etcd::ConnectionOptions;
 use crate::model::endpoint::Transport;
 use crate::model::units::short_duration;
@@ -53,8 +53,9 @@ pub(super) fn wait_for_skipped_mounts(timeout: Option<Duration>) -> bool {
 /// The mount of a named file does not respond. For the default file, the settings decide what that means.
 pub(super) fn wait_for_config(global: &GlobalArgs, timeout: Option<Duration>) -> Result<()> {
     let Some(path) = config_path(global.config.as_deref(), &env) else { return Ok(()) };
+    let is_named = named_file(global.config.as_deref(), &env).is_some();
     match wait_for_path(&path, timeout) {
-        Err(hung) if global.config.is_some() => Err(usage_error!("config file {}: {hung}", path.display())),
+        Err(hung) if is_named => Err(usage_error!("config file {}: {hung}", path.display())),
         _ => Ok(()),
     }
 }

@@ -99,6 +99,9 @@ fn repair_of_a_distribution_names_the_best_copy_and_the_manual() {
         let installation = Installation::from(kind);
         let manual = installation.manual(procedure).unwrap().to_string();
         evidence.own.setup.installation = installation;
+        if let Repair::NewCluster(RepairSource::File(copy)) = &repair {
+            evidence.copies = vec![copy.clone()];
+        }
         let next = advise(&evidence, &RepairChoice { repair, loses_own_writes: false });
         let text = next.print(Reader::Shell, &ConnectionFlags::default()).to_string();
         assert!(text.contains(best) && text.ends_with(&manual), "{kind}: {text}");

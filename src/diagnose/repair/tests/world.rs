@@ -239,6 +239,7 @@ impl World {
             is_held: false,
             keys_without_lease: None,
             has_same_id: true,
+            has_metadata: true,
             path: "/backup/last.db".into(),
             revision: Revision(revision),
             written_at: crate::testing::test_time(),

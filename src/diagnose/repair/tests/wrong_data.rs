@@ -191,6 +191,7 @@ fn file(hour: i64, revision: i64) -> DataCopy {
         kind: CopyKind::Snapshot,
         is_current: true,
         has_same_id: true,
+        has_metadata: true,
         is_verified: true,
         is_held: false,
         keys_without_lease: Some(800),
@@ -249,6 +250,7 @@ fn snapshot_with_the_same_id_and_another_history_is_offered_beside_the_own_db() 
             (vec![unmatched(1, 11)], &[1]),
             (vec![held(1, 10, 20_000), file(2, 20)], &[]),
             (vec![unmatched(1, 31), file(2, 20)], &[]),
+            (vec![unmatched(1, 31), DataCopy { has_metadata: false, ..file(2, 20) }], &[1]),
             (vec![other_id.clone()], &[]),
         ] {
             let next = advise_only_member(data, &files);

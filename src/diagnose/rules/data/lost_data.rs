@@ -133,7 +133,8 @@ fn advise_on_keys(
     let mut files = of_host.chain(input.sources.restore_candidates).collect_vec();
     files.retain(|copy| copy.written_at < change.after.at && copy.revision > change.after.revision);
     let highest = files.iter().map(|copy| copy.revision).max();
-    files.retain(|copy| copy.is_held || Some(copy.revision) == highest);
+    let newest = files.iter().map(|copy| copy.written_at).max();
+    files.retain(|copy| copy.is_held || Some(copy.revision) == highest || Some(copy.written_at) == newest);
     let mut places = Vec::new();
     for copy in files.into_iter().unique_by(|copy| copy.revision) {
         places.push(format!("in {} (revision {})", quoted_path(&copy.path), format_revision(copy.revision)));

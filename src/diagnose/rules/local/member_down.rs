@@ -449,17 +449,18 @@ fn absence(input: &Evidence<'_>, etcd: &LocalEtcd) -> LocalCause {
     if let Some((text, next)) = describe_denied_file(etcd, None) {
         return LocalCause::new(format!("cannot start: {text}"), next);
     }
-    if let Some((evidence, choice)) = choose(input)
-        && needs_choice_before_start(&evidence)
-    {
-        let text = "does not run, and its db does not match the last snapshot";
-        return LocalCause::new(text, advise(&evidence, &choice));
-    }
     let unit = etcd.supervisor().filter(|unit| {
         unit.is_started() || !unit.errors.is_empty() || etcd.installation.is_active_static_pod()
     });
     let of_unit = unit.map(|unit| format!("does not run: {}", unit.describe())).unwrap_or_default();
     let has_errors = unit.is_some_and(|unit| !unit.errors.is_empty());
+    if !has_errors
+        && let Some((evidence, choice)) = choose(input)
+        && needs_choice_before_start(&evidence)
+    {
+        let text = "does not run, and a snapshot may have data that its db lacks";
+        return LocalCause::new(text, advise(&evidence, &choice));
+    }
     let start = match unit {
         Some(unit) if !etcd.installation.is_manifest_moved => unit.advice(),
         _ => etcd.installation.start_advice(),
