@@ -20,7 +20,7 @@ pub struct RunArgs {
     #[arg(long)]
     pub dry_run: bool,
     /// Stop after this time: a step starts only if enough time is left, and a running call is reported as
-    /// unknown (exit 5). A snapshot waits up to 5 min of it for a first member
+    /// unknown (exit 5)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub timeout: Option<Duration>,
     /// Write the result into this file, for the textfile collector of Prometheus' node exporter
