@@ -39,7 +39,7 @@ pub use directory::metadata::{
 };
 pub use directory::partial_file::{MIN_PARTIAL_FILE_AGE, remove_partial_file};
 pub use directory::placement::{HoldPolicy, OldFile, Placement};
-pub use directory::replace::{PlacementReport, rename_part};
+pub use directory::replace::{PlacementReport, describe_many_holds_in, rename_part};
 pub use directory::retention::{PruneDecision, PruneResult, RetentionPolicy, apply_retention, prune};
 pub use free_space::{
     DirectoryError, DirectorySpace, RESTORE_WAL_SIZE, check_directory, create_file_on_disk, is_in_memory,

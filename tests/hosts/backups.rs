@@ -160,3 +160,26 @@ fn save_with_a_timeout_waits_for_the_first_member() {
     let save = etcdctl(m1, "snapshot save /root/d.db --timeout=1h").replace("etcdctl", "etcdtop");
     m1.try_run(&save.replace("ca.crt", "peer.crt")).expect_code(4);
 }
+
+#[test]
+fn full_disk_keeps_the_hold_and_names_the_held_files() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    m1.run("mount -t tmpfs -o size=20m none /var/backups");
+    let save = |name: &str| m1.try_run(&format!("etcdtop snapshot save /var/backups/{name}.db"));
+    for night in 1..=3 {
+        m1.run(&etcdctl(m1, "put key value"));
+        save(&format!("good-{night}")).expect_code(0);
+        m1.run(&etcdctl(m1, "del key"));
+        if night == 3 {
+            // The only free inode is enough for the snapshot, and not for the hold file.
+            m1.run("mount -o remount,nr_inodes=$(($(df --output=iused /var/backups | tail -n 1) + 1)) /var/backups");
+        }
+        save(&format!("empty-{night}")).expect_code(1).expect_text("is held");
+    }
+    assert_eq!(m1.run("etcdtop snapshot list /var/backups | grep -c HELD"), "3");
+    let refused = save("next").expect_text("3 held snapshots");
+    assert_ne!(refused.code, Some(0), "{refused}");
+    m1.run("systemctl stop etcd; rm -r /var/lib/etcd/member");
+    m1.try_run("etcdtop diagnose --for 0s").expect_text("snapshot restore /var/backups/good-3.db.held-1");
+}

@@ -370,15 +370,14 @@ fn advise_start_or_restore(evidence: &RepairEvidence) -> NextStep {
     let newest = files.iter().map(|copy| copy.revision).max().max(evidence.own.data.revision());
     let mut choices = vec![advise_start(&evidence.own)];
     for copy in files {
-        let source = RepairSource::File(copy.clone());
-        let mut restore = choice_of(evidence, &source);
-        if evidence.own.setup.installation.manual(Restore).is_none() {
-            restore = restore.after(stop_steps(evidence, &source));
-        }
-        choices.push(restore);
+        choices.push(choice_of(evidence, &RepairSource::File(copy.clone())));
     }
-    search_files(evidence, newest)
-        .then("choose only one: A keeps the present data, and a restore loses all writes that its file lacks")
+    let mut next = search_files(evidence, newest);
+    // A manual also says what to stop.
+    if evidence.own.setup.installation.manual(Restore).is_none() {
+        next = next.then(stop_steps(evidence, &RepairSource::OwnDb(newest.unwrap_or_default())));
+    }
+    next.then("choose only one: A keeps the present data, and a restore replaces it")
         .then_one_of(choices)
         .with_copies(list_copies(evidence))
 }
@@ -406,7 +405,7 @@ pub(super) fn advise_new_cluster(evidence: &RepairEvidence, best: &RepairSource)
     } else {
         let choices = sources.iter().map(|source| choice_of(evidence, source));
         next = next
-            .then("choose only one: each choice loses all writes that its data lacks")
+            .then("choose only one: writes that are only in the other copies are lost")
             .then_one_of(choices.collect());
     }
     next.with_copies(list_copies(evidence))

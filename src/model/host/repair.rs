@@ -365,13 +365,10 @@ impl RepairEvidence {
         let Some(best) = self.best_copy() else { return Vec::new() };
         let mut candidates = vec![best];
         candidates.extend(self.copies.iter().filter(|copy| copy.is_held));
-        let last_snapshots = self.last_snapshots();
-        if last_snapshots.is_empty() {
-            // A new host does not know the id of its cluster.
-            let newer = self.snapshots().filter(|copy| copy.written_at > best.written_at);
-            candidates.extend(newer.max_by_key(|copy| copy.written_at));
-        }
-        for last in last_snapshots {
+        // A wipe can change the id, and a new host does not know the id of its cluster.
+        let newer = self.snapshots().filter(|copy| copy.written_at > best.written_at);
+        candidates.extend(newer.max_by_key(|copy| copy.written_at));
+        for last in self.last_snapshots() {
             let is_part_of_best = last.is_current && last.written_at < best.written_at;
             if !is_part_of_best {
                 candidates.push(last);

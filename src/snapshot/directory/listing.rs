@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::hold::{HeldSnapshot, Hold};
 use super::metadata::{SnapshotMetadata, Verification, is_in_future};
+use super::placement::OldFile;
 use crate::model::{Bytes, ClusterId, Revision};
 use crate::os::Directory;
 use crate::os::files::directory_of;
@@ -69,8 +70,9 @@ impl SavedSnapshot {
     }
 
     /// Returns whether only the operator may remove the file.
-    pub(crate) const fn is_held(&self) -> bool {
-        self.hold.is_some() || self.has_unreadable_hold
+    pub(crate) fn is_held(&self) -> bool {
+        // A full disk or a crash can leave a renamed file without its hold file.
+        self.hold.is_some() || self.has_unreadable_hold || OldFile::is_renamed_for_hold(&self.path)
     }
 
     /// Returns the number of earlier data losses and the revision. Unlike a clock, this pair never goes back.

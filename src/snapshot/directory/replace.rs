@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::comparison::NewSnapshot;
 use super::hold::{HeldSnapshot, Hold};
-use super::listing::{SavedSnapshot, list_in, read_snapshot_in};
+use super::listing::{SavedSnapshot, list, list_in, read_snapshot_in};
 use super::metadata::{SnapshotMetadata, read_json};
 use super::placement::{OldFile, Placement};
 use crate::model::Bytes;
@@ -46,18 +46,37 @@ impl PlacementReport {
         if let OldFile::Keep(reason) = placement.old_file {
             report.warnings.push(format!("the old file is kept as {}, because {reason}", renamed.display()));
         }
-        let old_holds = saved.iter().filter_map(|s| s.hold.as_ref());
-        let holds: Vec<_> = old_holds.chain(placement.new_holds.iter().map(|(_, hold)| hold)).collect();
-        if holds.len() >= MANY_HELD_FILES {
-            let size = Bytes(holds.iter().map(|hold| hold.size.0).fold(0, u64::saturating_add));
-            report.warnings.push(format!(
-                "{} held snapshots use {size}, and stay until you remove them. If the cluster is emptied on \
-                 purpose, use --no-hold. To see them, run: {list_command}",
-                holds.len()
-            ));
-        }
+        let is_new_hold = |s: &SavedSnapshot| placement.new_holds.iter().any(|(path, _)| *path == s.path);
+        let held = saved.iter().filter(|s| s.is_held() || is_new_hold(s));
+        report.warnings.extend(describe_many_holds(held, list_command));
         report
     }
+}
+
+fn describe_many_holds<'a>(
+    held: impl Iterator<Item = &'a SavedSnapshot>,
+    list_command: &str,
+) -> Option<String> {
+    let sizes: Vec<_> = held.map(|s| s.size.0).collect();
+    if sizes.len() < MANY_HELD_FILES {
+        return None;
+    }
+    let count = sizes.len();
+    let size = Bytes(sizes.into_iter().fold(0, u64::saturating_add));
+    Some(format!(
+        "{count} held snapshots use {size}, and stay until you remove them. If the cluster is emptied on \
+         purpose, use --no-hold. To see them, run: {list_command}"
+    ))
+}
+
+/// Returns the warning about many held files, for a save that has not reached [`rename_part`].
+pub fn describe_many_holds_in(directory: &Path) -> Option<String> {
+    let saved = list(directory).ok()?.snapshots;
+    describe_many_holds(saved.iter().filter(|s| s.is_held()), &list_command(directory))
+}
+
+fn list_command(directory: &Path) -> String {
+    format!("etcdtop snapshot list {}", quoted_path(directory))
 }
 
 /// Renames `part` to the name of `new`, and writes the metadata file. A crash can leave a snapshot without
@@ -81,15 +100,16 @@ pub fn rename_part(directory: &Directory, part: &Path, new: &NewSnapshot<'_>) ->
     if placement.old_file != OldFile::Replace {
         rename_snapshot(directory, file, &renamed)?;
     }
-    let list_command = format!("etcdtop snapshot list {}", quoted_path(directory.path()));
-    let mut report = PlacementReport::new(new, &saved, &placement, &renamed, &list_command);
+    let mut report = PlacementReport::new(new, &saved, &placement, &renamed, &list_command(directory.path()));
     for (path, hold) in &placement.new_holds {
         let path = if path == file { &renamed } else { path };
         if let Err(e) = hold.store(directory, path) {
-            // A rename needs no space, and retention keeps a file with this name too.
-            let kept = OldFile::Keep("it has no hold file").free_name(path, |name| directory.contains(name));
-            rename_snapshot(directory, path, &kept)?;
-            report.held = Some(HeldSnapshot { file: kept, loss: hold.loss });
+            // A rename needs no space, and a name such as `FILE.held-1` holds the file too.
+            if !OldFile::is_renamed_for_hold(path) {
+                let held = OldFile::Hold.free_name(path, |name| directory.contains(name));
+                rename_snapshot(directory, path, &held)?;
+                report.held = Some(HeldSnapshot { file: held, loss: hold.loss });
+            }
             report.warnings.push(format!("cannot write {}: {e}", Hold::path_of(path).display()));
         }
     }

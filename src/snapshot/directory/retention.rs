@@ -10,7 +10,6 @@ use itertools::Itertools;
 use super::listing::{SavedSnapshot, read_snapshot_in};
 use super::metadata::{SnapshotMetadata, Verification};
 use super::partial_file::{MIN_PARTIAL_FILE_AGE, remove_partial_file};
-use super::placement::OldFile;
 use super::replace::remove_hidden_files;
 use crate::os::Directory;
 use crate::snapshot::bbolt::compression::is_compressed;
@@ -57,8 +56,7 @@ pub fn apply_retention(saved: &[SavedSnapshot], policy: RetentionPolicy) -> Vec<
     let mut reasons: Vec<Vec<&str>> = vec![Vec::new(); saved.len()];
     let mut clusters: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     for (i, s) in saved.iter().enumerate() {
-        // A crash can come between the rename and the hold file.
-        if s.hold.is_some() || OldFile::is_renamed_for_hold(&s.path) {
+        if s.is_held() {
             reasons[i].push("held");
         }
         match &s.metadata {

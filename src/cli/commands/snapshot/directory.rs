@@ -60,6 +60,9 @@ struct SnapshotRow<'a> {
     decision: Option<String>,
     #[serde(skip)]
     is_damaged: bool,
+    /// Also true without a readable hold file.
+    #[serde(skip)]
+    is_held: bool,
     /// Two contexts can have the same cluster id.
     #[serde(skip)]
     context: Option<String>,
@@ -81,6 +84,7 @@ impl<'a> SnapshotRow<'a> {
             held: saved.hold.as_ref().map(|hold| hold.loss),
             decision: None,
             is_damaged: saved.is_damaged,
+            is_held: saved.is_held(),
             context: metadata.and_then(|m| {
                 m.cluster_name.clone().filter(|name| m.cluster_id.is_some_and(|id| *name != id.short_name()))
             }),
@@ -98,7 +102,7 @@ impl<'a> SnapshotRow<'a> {
             Some(problem) if self.is_damaged => format!("DAMAGED: {problem}"),
             problem => or_dash(problem.or(self.verified)),
         };
-        if self.held.is_some() {
+        if self.is_held {
             verified.push_str(", HELD");
         }
         let mut cells: Vec<_> = self.decision.iter().cloned().collect();

@@ -33,8 +33,8 @@ use crate::ops::plan::{CheckResult, PlanRequest, PreflightCheck, VerifyLevel};
 use crate::os::files::directory_of;
 use crate::os::require_linux;
 use crate::snapshot::{
-    DirectoryError, HeldSnapshot, HoldPolicy, RetentionPolicy, SavedSnapshot, SnapshotMetadata, list,
-    mark_other_clusters, mark_shared_ids, newest,
+    DirectoryError, HeldSnapshot, HoldPolicy, RetentionPolicy, SavedSnapshot, SnapshotMetadata,
+    describe_many_holds_in, list, mark_other_clusters, mark_shared_ids, newest,
 };
 
 #[derive(Args, Debug)]
@@ -154,6 +154,10 @@ pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &SaveArgs) -> 
             report_data_loss(&mut run, file, held_copy.as_ref());
         }
     }
+    // The held files may be the reason for a full disk.
+    if file.is_none() && matches!(run.exit, Exit::Refused | Exit::Failed) {
+        warn_of_many_holds(directory.clone());
+    }
     if run.exit == Exit::Done && !run.is_pruned {
         let reason = "the snapshot was saved, but not all old ones could be removed";
         run.set_result(Exit::Failed, RunResult::Failed, reason);
@@ -192,6 +196,14 @@ fn save(
     let args = &ChangeArgs::for_snapshot(args.run.clone(), args.keep);
     let command = PlanCommand { name: "snapshot save", args, options };
     run_async(Box::pin(run_plan(settings, &command, request, deadline)))
+}
+
+fn warn_of_many_holds(directory: PathBuf) {
+    if let Some(Some(warning)) =
+        call_with_timeout(DIRECTORY_TIMEOUT, move || describe_many_holds_in(&directory))
+    {
+        warning!("{warning}");
+    }
 }
 
 fn add_outcome(run: &mut CommandRun, step: &str, outcome: Result<Exit>) {

@@ -232,6 +232,7 @@ fn each_held_file_and_the_last_snapshot_have_a_restore_command() {
         (vec![held(1, 10, 5), file(2, 20), file(3, 30)], &[3, 1]),
         (vec![held(1, 10, 20_000), file(2, 20), held(3, 30, 800), file(4, 2), file(5, 3)], &[5, 3, 1]),
         (vec![held(1, 10, 800), unmatched(2, 3)], &[1, 2]),
+        (vec![file(1, 10), DataCopy { has_same_id: false, ..unmatched(2, 3) }], &[1, 2]),
     ] {
         let next = advise_only_member(OwnData::Missing, &files);
         next.assert_short_steps();

@@ -231,6 +231,9 @@ pub fn restore_candidates(
     for snapshot in saved.iter().filter(|s| !s.is_damaged) {
         let revision = match (&snapshot.hold, &snapshot.metadata) {
             (Some(hold), _) if hold.cluster_id == Some(cluster) => hold.revision,
+            (_, Some(metadata)) if snapshot.is_held() && metadata.cluster_id == Some(cluster) => {
+                metadata.revision
+            }
             (_, Some(metadata)) if Some(snapshot) == last => metadata.revision,
             _ => continue,
         };
