@@ -4,4 +4,6 @@ pub mod backup;
 pub mod differences;
 pub mod durability;
 pub mod lost_data;
+pub mod restore;
+pub mod separate_cluster;
 pub mod split;

@@ -7,3 +7,4 @@ pub mod missing_voters;
 pub mod outage;
 pub mod pod;
 pub mod recovery;
+pub mod unhealthy_member;

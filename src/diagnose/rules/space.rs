@@ -1,7 +1,9 @@
 //! Rules about alarms, quota, disk space and old revisions.
 
+pub mod alarms;
 pub mod defragmentation;
 pub mod disk;
+pub mod fragmentation;
 pub mod live_keys;
 pub mod quota;
 pub mod retention;

@@ -1,8 +1,17 @@
-//! The rule about snapshots.
+//! The rule about snapshots. It makes at most one note, for the first case that applies:
+//! 1. No snapshot of this cluster is known.
+//! 2. The last snapshot is older than 26 h. Only this note cannot wait.
+//! 3. It is not verified.
+//! 4. No restore drill has passed, or the last one is older than 30 days.
+//!
+//! Cases 3 and 4 do not apply to a snapshot of another tool. There is no note if no directory was read.
+//!
+//! Example: the last snapshot is 2 h old and not verified, and no drill has run. The note asks to verify it.
 
+use std::path::Path;
 use std::time::Duration;
 
-use crate::advice::next_step::{Action, Means, NextStep};
+use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::{Evidence, LatestSnapshot, MAX_SNAPSHOT_AGE};
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::{FindingKind, Pane, RuleId};
@@ -29,55 +38,60 @@ pub const RULES: &[Rule] = &[Rule {
 const MAX_DRILL_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
 
 fn no_backup(input: &Evidence<'_>, found: &mut FindingCollector) {
-    never_restored(input, found);
-    let place = input
-        .sources
-        .backup_file
-        .map_or_else(String::new, |file| format!(", in {}", printable(&file.display().to_string())));
-    let save = NextStep::with_action("save a snapshot", Action::SaveSnapshot);
-    let (line, next) = match input.sources.backup {
-        LatestSnapshot::None => ("no known snapshot of this cluster".to_owned(), save),
-        LatestSnapshot::Taken { age: old, .. } | LatestSnapshot::OfOtherTool { age: old }
-            if old > MAX_SNAPSHOT_AGE =>
-        {
-            (format!("the last known snapshot is {} old{place}", age(old)), save)
+    let file = input.sources.backup_file;
+    match input.sources.backup {
+        LatestSnapshot::None => {
+            found.add(Severity::Note, None, "no known snapshot of this cluster", save_step());
         }
-        LatestSnapshot::Taken { verified: false, .. } => {
-            let verify =
-                Action::VerifySnapshot(input.sources.backup_file.map(|file| file.display().to_string()));
-            let next = NextStep::with_action("verify the snapshot", verify);
-            (format!("the last known snapshot is not verified{place}"), next)
+        LatestSnapshot::Taken { age, .. } | LatestSnapshot::OfOtherTool { age } if age > MAX_SNAPSHOT_AGE => {
+            report_old_snapshot(age, file, found);
         }
-        LatestSnapshot::Unknown | LatestSnapshot::Taken { .. } | LatestSnapshot::OfOtherTool { .. } => return,
-    };
-    let f = found.add(Severity::Note, None, line, next);
-    if let LatestSnapshot::Taken { age, .. } | LatestSnapshot::OfOtherTool { age } = input.sources.backup
-        && age > MAX_SNAPSHOT_AGE
-    {
-        f.measurement = Some(measure_age(age, MAX_SNAPSHOT_AGE));
-        // A job that has stopped needs an action.
-        f.can_wait = false;
+        LatestSnapshot::Taken { verified: false, .. } => report_unverified_snapshot(file, found),
+        LatestSnapshot::Taken { verified: true, drill_age, .. } => report_missing_drill(drill_age, file, found),
+        LatestSnapshot::OfOtherTool { .. } | LatestSnapshot::Unknown => {}
     }
 }
 
-fn measure_age(age: Duration, limit: Duration) -> Measurement {
-    Measurement::from_count(age.as_secs(), limit.as_secs(), Unit::AgeSeconds)
+fn report_old_snapshot(snapshot_age: Duration, file: Option<&Path>, found: &mut FindingCollector) {
+    let line = format!("the last known snapshot is {} old{}", age(snapshot_age), describe_place(file));
+    let finding = found.add(Severity::Note, None, line, save_step());
+    finding.measurement = Some(measure_age(snapshot_age, MAX_SNAPSHOT_AGE));
+    // A job that has stopped needs an action.
+    finding.can_wait = false;
 }
 
-fn never_restored(input: &Evidence<'_>, found: &mut FindingCollector) {
-    // Without a recent and verified snapshot, the user needs that first.
-    let drill_age = match input.sources.backup {
-        LatestSnapshot::Taken { age, verified: true, drill_age } if age <= MAX_SNAPSHOT_AGE => drill_age,
-        _ => return,
-    };
+fn report_unverified_snapshot(file: Option<&Path>, found: &mut FindingCollector) {
+    let line = format!("the last known snapshot is not verified{}", describe_place(file));
+    let verify = Action::VerifySnapshot(file.map(|file| file.display().to_string()));
+    found.add(Severity::Note, None, line, NextStep::with_action("verify the snapshot", verify));
+}
+
+fn report_missing_drill(drill_age: Option<Duration>, file: Option<&Path>, found: &mut FindingCollector) {
     let line = match drill_age {
         None => "snapshots never restored in a drill here".to_owned(),
         Some(old) if old > MAX_DRILL_AGE => format!("the last restore drill passed {} ago", age(old)),
         Some(_) => return,
     };
-    let file = input.sources.backup_file.map(|file| format!(" {}", quoted_path(file)));
-    let drill = Means::Offline(format!("snapshot drill{}", file.unwrap_or_default()));
-    let f = found.add(Severity::Note, None, line, NextStep::new("run a restore drill", drill));
-    f.measurement = drill_age.map(|age| measure_age(age, MAX_DRILL_AGE));
-    f.key.subject = Some("drill".into());
+    let command = match file {
+        Some(file) => format!("snapshot drill {}", quoted_path(file)),
+        None => "snapshot drill".to_owned(),
+    };
+    let finding = found.add(Severity::Note, None, line, NextStep::offline("run a restore drill", command));
+    finding.measurement = drill_age.map(|age| measure_age(age, MAX_DRILL_AGE));
+    finding.key.subject = Some("drill".into());
+}
+
+fn save_step() -> NextStep {
+    NextStep::with_action("save a snapshot", Action::SaveSnapshot)
+}
+
+fn describe_place(file: Option<&Path>) -> String {
+    match file {
+        Some(file) => format!(", in {}", printable(&file.display().to_string())),
+        None => String::new(),
+    }
+}
+
+fn measure_age(age: Duration, limit: Duration) -> Measurement {
+    Measurement::from_count(age.as_secs(), limit.as_secs(), Unit::AgeSeconds)
 }

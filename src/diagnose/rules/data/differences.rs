@@ -1,10 +1,18 @@
 //! Rules about members that contradict each other.
+//!
+//! - Different data is critical. The polls show it as different revisions after the same entries, and a hash check
+//!   as different hashes. Each of the two gives its own finding.
+//! - A member with another member list is critical.
+//! - Two leaders in one term are a warning.
+//!
+//! Example: a hash check has found that m3 differs from m1 and m2. The finding is about m3. It ends when m3 is
+//! replaced, because the new member has another id.
 
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::{Hazard, RuleId};
 use crate::diagnose::repair::{advise_on_different_data, advise_on_two_clusters, list_members};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
-use crate::model::cluster::hashes::HashCheckResult;
+use crate::model::cluster::hashes::{HashCheckResult, MemberHash};
 use crate::model::cluster::verdict::conflict_line;
 use crate::model::{Conflict, Severity, sentence};
 
@@ -57,29 +65,40 @@ fn members_disagree(input: &Evidence<'_>, found: &mut FindingCollector) {
 
 fn data_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
     revisions_differ(input, found);
+    hashes_differ(input, found);
+}
+
+fn hashes_differ(input: &Evidence<'_>, found: &mut FindingCollector) {
     let Some(check) = input.sources.hashes else { return };
-    let HashCheckResult::Differ { different_members: members } = check.agreement() else { return };
-    // A member that was replaced since the check does not count.
-    if !members.is_empty() && members.iter().all(|id| input.view.member(*id).is_none()) {
+    // The list is empty if no majority agrees.
+    let HashCheckResult::Differ { different_members } = check.agreement() else { return };
+    let are_all_replaced = different_members.iter().all(|id| input.view.member(*id).is_none());
+    if !different_members.is_empty() && are_all_replaced {
         return;
     }
+    let member = match different_members[..] {
+        [only] => Some(only),
+        _ => None,
+    };
     let next = advise_on_different_data(input.view, Some(check));
-    let member = if let [only] = members[..] { Some(only) } else { None };
     let f = found.add(Severity::Critical, member, check.describe(), next);
     if let Some(id) = member {
         f.past_statement = sentence!("{} had different data", input.view.named(id));
     }
     f.key.subject = Some("hash".into());
-
     for answer in &check.answers {
-        let result = match (answer.hash, answer.compact_revision, &answer.problem) {
-            (Some(hash), Some(revision), _) => format!("hash {hash:08x}, compact revision {}", revision.0),
-            (_, _, Some(problem)) => problem.clone(),
-            _ => "no response".to_owned(),
-        };
-        f.add_evidence(format!("{}: {result}", answer.name));
+        f.add_evidence(format!("{}: {}", answer.name, describe_hash(answer)));
     }
     f.add_evidence(format!("compared on {}", check.at));
+}
+
+fn describe_hash(answer: &MemberHash) -> String {
+    if let Some(hash) = answer.hash
+        && let Some(revision) = answer.compact_revision
+    {
+        return format!("hash {hash:08x}, compact revision {}", revision.0);
+    }
+    answer.problem.clone().unwrap_or_else(|| "no response".to_owned())
 }
 
 fn revisions_differ(input: &Evidence<'_>, found: &mut FindingCollector) {

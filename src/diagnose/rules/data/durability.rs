@@ -1,10 +1,13 @@
 //! The rule about a member on this host whose writes do not reach a disk.
+//!
+//! A member that responds gets one note for `--unsafe-no-fsync`, and one for a data directory on tmpfs.
+//! Their steps restart a member, so the notes can wait while any member is not healthy.
 
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::RuleId;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::host::settings::is_true;
-use crate::model::{Severity, sentence};
+use crate::model::{ClusterView, MemberView, Severity, sentence};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::NotDurable,
@@ -15,32 +18,45 @@ pub const RULES: &[Rule] = &[Rule {
     ..Rule::DEFAULT
 }];
 
+/// A setting with which etcd can lose confirmed writes.
+struct DurabilityRisk {
+    setting: &'static str,
+    /// The words after the name of the member.
+    problem: &'static str,
+    remedy: &'static str,
+}
+
+const NO_FSYNC: DurabilityRisk = DurabilityRisk {
+    setting: "unsafe-no-fsync",
+    problem: "runs without fsync: a crash of its host can lose or damage its data",
+    remedy: "remove that setting, and restart one member at a time",
+};
+
+const DATA_ON_TMPFS: DurabilityRisk = DurabilityRisk {
+    setting: "data-dir",
+    problem: "has its data on tmpfs: a reboot deletes it",
+    remedy: "save a snapshot, and move the data directory to a disk",
+};
+
 fn not_durable(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let Some((etcd, m)) = input.view.local_row() else { return };
+    let view = input.view;
+    let Some((etcd, m)) = view.local_row() else { return };
     if !m.state.is_responding() {
         return;
     }
-    let mut add_note = |setting: &str, text: &str, next: &str| {
-        let next = format!("unless this cluster is for tests, {next}");
-        let f = found.add(Severity::Note, m.id, sentence!("{} {text}", m), next);
-        f.key.subject = Some(setting.into());
-        f.settings.push(setting.into());
-        // The steps restart a member.
-        f.can_wait = input.view.members.iter().any(|m| !m.state.is_healthy());
-    };
-    if etcd.settings.settings.get("unsafe-no-fsync").is_some_and(is_true) {
-        add_note(
-            "unsafe-no-fsync",
-            "runs without fsync: a crash of its host can lose or damage its data",
-            "remove that setting, and restart one member at a time",
-        );
+    if etcd.settings.settings.get(NO_FSYNC.setting).is_some_and(is_true) {
+        report(view, m, &NO_FSYNC, found);
     }
-    let file_system = input.view.data_disk(m).and_then(|disk| disk.file_system.as_ref());
+    let file_system = view.data_disk(m).and_then(|disk| disk.file_system.as_ref());
     if file_system.is_some_and(|name| name.raw() == "tmpfs") {
-        add_note(
-            "data-dir",
-            "has its data on tmpfs: a reboot deletes it",
-            "save a snapshot, and move the data directory to a disk",
-        );
+        report(view, m, &DATA_ON_TMPFS, found);
     }
+}
+
+fn report(view: &ClusterView, m: &MemberView, risk: &DurabilityRisk, found: &mut FindingCollector) {
+    let next = format!("unless this cluster is for tests, {}", risk.remedy);
+    let finding = found.add(Severity::Note, m.id, sentence!("{} {}", m, risk.problem), next);
+    finding.key.subject = Some(risk.setting.into());
+    finding.settings.push(risk.setting.into());
+    finding.can_wait = view.members.iter().any(|m| !m.state.is_healthy());
 }

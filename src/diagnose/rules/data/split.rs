@@ -1,17 +1,28 @@
 //! Facts about a cluster that has lost data or members, which several rules need.
+//!
+//! `MemberView::separate` is set if another cluster responds at the URLs of a member. Example: the polls show m3
+//! without a quorum, and m1 and m2 are such a cluster. If their member list has m3, then m3 is "left behind" by a
+//! restore. If m1 is alone and has far less data, it is an "empty cluster". Otherwise it is a "second cluster".
 
 use crate::diagnose::finding::MemberKey;
 use crate::diagnose::repair::{Repair, choose_repair, repair_evidence};
 use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView};
 
-/// A member that was down while its cluster lost data can have the only copy.
+/// Returns whether a member on another host is down, and may have writes that its cluster has lost.
 /// If it starts, the leader may overwrite that copy.
 pub fn may_have_only_copy(evidence: &ClusterEvidence, m: &MemberView) -> bool {
     let Some(change) = evidence.alarming_change() else { return false };
+    // A new id with similar data is a restore.
     let has_lost_data = change.before.cluster_id == change.after.cluster_id || change.is_emptied();
-    let is_local = evidence.local_row().is_some_and(|(_, own)| own.id == m.id);
     let was_member = change.before.members.iter().any(|(_, name)| *name == m.name);
-    has_lost_data && was_member && !is_local && m.state.has_problem() && !m.state.is_responding()
+    if !has_lost_data || !was_member {
+        return false;
+    }
+    // The files of this host show what its member has.
+    if evidence.local_row().is_some_and(|(_, own)| own.id == m.id) {
+        return false;
+    }
+    m.state.has_problem() && !m.state.is_responding()
 }
 
 /// Returns whether the responding members are the rest of a cluster whose other members were restored.
@@ -20,14 +31,25 @@ pub fn is_left_behind(view: &ClusterView) -> bool {
         && view.members.iter().any(|m| m.separate.is_some_and(|other| other.has_our_members))
 }
 
-/// A restore writes the names of all members. A member adds its client URLs when it joins.
+/// Returns whether the polls show the restored cluster of this host, and `m` has not joined it.
 pub fn waits_for_restore(evidence: &ClusterEvidence, m: &MemberView) -> bool {
-    let restore = evidence.local_etcd.as_ref().and_then(|etcd| etcd.restores.last.as_ref());
-    let is_restored = restore.is_some_and(|restore| {
-        restore.cluster_id.zip(evidence.cluster_id).is_none_or(|(new, shown)| new == shown)
-    });
+    if !is_restored_cluster(evidence) || m.state == MemberState::Connecting {
+        return false;
+    }
+    // A restore writes the names of all members. A member adds its client URLs when it joins.
+    let is_from_restore = m.listed && !m.name.is_empty();
     let has_joined = !m.client_urls.is_empty() || m.state.is_responding() || m.has_peers == Some(true);
-    is_restored && m.listed && !m.name.is_empty() && !has_joined && m.state != MemberState::Connecting
+    is_from_restore && !has_joined
+}
+
+/// Returns whether this host was restored, and the polls do not show another cluster id.
+fn is_restored_cluster(evidence: &ClusterEvidence) -> bool {
+    let Some(etcd) = &evidence.local_etcd else { return false };
+    let Some(restore) = &etcd.restores.last else { return false };
+    match (restore.cluster_id, evidence.cluster_id) {
+        (Some(restored_id), Some(polled_id)) => restored_id == polled_id,
+        _ => true,
+    }
 }
 
 /// Returns whether a member is in another cluster that has writes of its own.
@@ -35,14 +57,18 @@ pub fn has_second_cluster(evidence: &ClusterEvidence) -> bool {
     evidence.members.iter().any(|m| m.separate.is_some() && !is_empty_cluster(evidence, m))
 }
 
-/// A restore of an old snapshot has a low revision too.
-/// Only the evidence on the host of a member shows the difference.
+/// Returns whether a member has started without its data, as a cluster of its own.
 pub fn is_empty_cluster(evidence: &ClusterEvidence, m: &MemberView) -> bool {
     if !m.separate.is_some_and(|other| other.is_emptied) {
         return false;
     }
+    // A restore of an old snapshot has a low revision too. Only the files of a member show the difference:
+    // then the member of this host must join `m`.
     let Some(repair) = repair_evidence(evidence) else { return true };
-    !matches!(choose_repair(&repair).repair, Repair::Join(peer) if peer.record.name == m.name)
+    match choose_repair(&repair).repair {
+        Repair::Join(peer) => peer.record.name != m.name,
+        _ => true,
+    }
 }
 
 /// Returns the members that an outage is about. Only a cause for all of them explains it.

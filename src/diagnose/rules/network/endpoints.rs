@@ -1,4 +1,15 @@
 //! Rules about endpoints that do not lead to one member each.
+//!
+//! | the endpoint or member | severity |
+//! |---|---|
+//! | a gRPC proxy | a warning if it hides all members, otherwise a note |
+//! | a load balancer that hides members | a warning if several members advertise it, otherwise a note |
+//! | a member that this host cannot reach | a note if other members are connected to it, otherwise a warning |
+//! | a member that runs, without metrics in Prometheus | a warning |
+//! | an endpoint of another cluster | critical |
+//! | an endpoint of no member, or of a removed one | a warning |
+//!
+//! Example: etcdtop reaches only m1, through a tunnel, and m1 is connected to m2 and m3. They share one note.
 
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
@@ -41,18 +52,26 @@ pub const RULES: &[Rule] = &[
     },
 ];
 
+const USE_CLIENT_URLS: &str = "use the members' client URLs with --endpoints";
+
 fn shared_endpoints(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let view = input.view;
-    let next = "use the members' client URLs with --endpoints";
+    report_proxies(input.view, found);
+    report_load_balancers(input.view, found);
+}
+
+fn report_proxies(view: &ClusterView, found: &mut FindingCollector) {
+    let severity = if view.blocking_proxy().is_some() { Severity::Warning } else { Severity::Note };
     for conflict in &view.conflicts {
         if let Conflict::Proxy { endpoint } = conflict {
-            let severity = if view.blocking_proxy().is_some() { Severity::Warning } else { Severity::Note };
-            let f = found.add(severity, None, proxy_line(endpoint), next);
+            let f = found.add(severity, None, proxy_line(endpoint), USE_CLIENT_URLS);
             f.key.subject = Some(endpoint.to_string());
             f.conflict = Some(conflict.clone());
         }
     }
-    let hidden: Vec<_> = view.out_of_reach().collect();
+}
+
+fn report_load_balancers(view: &ClusterEvidence, found: &mut FindingCollector) {
+    let hidden = Part::members(view.out_of_reach());
     if hidden.is_empty() {
         return;
     }
@@ -61,22 +80,23 @@ fn shared_endpoints(input: &Evidence<'_>, found: &mut FindingCollector) {
     for m in view.responding() {
         let Some(endpoint) = &m.endpoint else { continue };
         let is_balancer = m.has_shared_endpoint && !has_metrics_url;
-        // If the members advertise the load balancer, no client can reach one member.
-        // Otherwise it is only the route of this host.
-        let (severity, next) = if is_advertised_by_several(view, endpoint) {
-            (Severity::Warning, "give each member an address of its own in --advertise-client-urls")
-        } else if is_balancer {
-            (Severity::Note, next)
+        let is_advertised = is_advertised_by_several(view, endpoint);
+        let line = if is_balancer {
+            sentence!("several members answer at {endpoint}, so it is a load balancer: it hides {}", &hidden)
+        } else if is_advertised {
+            sentence!("several members advertise {endpoint}, so this host cannot reach {}", &hidden)
         } else {
             continue;
         };
-        let seen = if is_balancer {
-            format!("several members answer at {endpoint}, so it is a load balancer: it hides ")
+        // If the members advertise the load balancer, no client can reach one member.
+        // Otherwise it is only the route of this host.
+        let finding = if is_advertised {
+            let next = "give each member an address of its own in --advertise-client-urls";
+            found.add(Severity::Warning, None, line, next)
         } else {
-            format!("several members advertise {endpoint}, so this host cannot reach ")
+            found.add(Severity::Note, None, line, USE_CLIENT_URLS)
         };
-        let line = sentence!("{}{}", seen, Part::members(hidden.iter().copied()));
-        found.add(severity, None, line, next).key.subject = Some(endpoint.to_string());
+        finding.key.subject = Some(endpoint.to_string());
     }
 }
 
@@ -88,39 +108,84 @@ fn advertises(m: &MemberView, endpoint: &Endpoint) -> bool {
     parse_urls(&m.client_urls).iter().any(|url| !url.is_loopback() && endpoint.same_address(url))
 }
 
+/// One finding about members that are out of reach.
+struct ReachCase {
+    /// The members with this value of [`MemberView::has_peers`] belong to it.
+    has_peers: Option<bool>,
+    severity: Severity,
+    before_names: &'static str,
+    after_names: &'static str,
+    next: &'static str,
+    subject: &'static str,
+}
+
+const RUNS_WITHOUT_METRICS: ReachCase = ReachCase {
+    has_peers: Some(true),
+    severity: Severity::Warning,
+    before_names: "Prometheus has no metrics of ",
+    after_names: ", although etcd runs there",
+    next: "check its target in Prometheus",
+    subject: "running",
+};
+
+const RUNS: ReachCase = ReachCase {
+    has_peers: Some(true),
+    severity: Severity::Note,
+    before_names: "this host cannot reach ",
+    after_names: ", although etcd runs there",
+    next: "use --endpoints with a tunnel or another URL for each",
+    subject: "running",
+};
+
+const MAY_BE_DOWN: ReachCase = ReachCase {
+    has_peers: None,
+    severity: Severity::Warning,
+    before_names: "this host cannot reach ",
+    after_names: ", and no member reports a connection",
+    next: "start it, or use --endpoints with its tunnel",
+    subject: "unknown",
+};
+
 fn out_of_reach(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let remedy = input.view.unreached_pod().and_then(MemberView::remedy_advice);
+    let view = input.view;
     // If kubectl reaches no pod, the rule `unreachable` says why.
-    if remedy.is_some() && !input.view.has_responses() {
+    if kubectl_remedy(view).is_some() && !view.has_responses() {
         return;
     }
-    withheld_password(input.view, found);
-    let mut report = |has_peers, severity, [start, end]: [&str; 2], next: &str| {
-        let next = remedy.clone().unwrap_or_else(|| next.into());
-        let hidden = input.view.out_of_reach().filter(|m| !m.is_password_withheld);
-        let members: Vec<_> = hidden
-            .filter(|m| m.has_peers == has_peers && (remedy.is_some() || !has_only_local_urls(input.view, m)))
-            .collect();
-        if !members.is_empty() {
-            let names = Part::members(members.iter().copied());
-            let f = found.add(severity, None, sentence!("{}{}{}", start, names.clone(), end), next);
-            if input.view.is_from_prometheus {
-                f.past_statement = sentence!("Prometheus had no metrics of {}", names);
-            }
-            f.key.subject = Some(if has_peers.is_some() { "running" } else { "unknown" }.into());
-            f.evidence = details(members);
-        }
-    };
-    if input.view.is_from_prometheus {
-        let problem = ["Prometheus has no metrics of ", ", although etcd runs there"];
-        return report(Some(true), Severity::Warning, problem, "check its target in Prometheus");
+    withheld_password(view, found);
+    if view.is_from_prometheus {
+        report_out_of_reach(view, &RUNS_WITHOUT_METRICS, found);
+        return;
     }
-    let problem = ["this host cannot reach ", ", although etcd runs there"];
-    if input.view.installation().row().hidden_members.is_none() {
-        report(Some(true), Severity::Note, problem, "use --endpoints with a tunnel or another URL for each");
+    let are_hidden_members_normal = view.installation().row().hidden_members.is_some();
+    if !are_hidden_members_normal {
+        report_out_of_reach(view, &RUNS, found);
     }
-    let problem = ["this host cannot reach ", ", and no member reports a connection"];
-    report(None, Severity::Warning, problem, "start it, or use --endpoints with its tunnel");
+    report_out_of_reach(view, &MAY_BE_DOWN, found);
+}
+
+fn kubectl_remedy(view: &ClusterView) -> Option<NextStep> {
+    view.unreached_pod()?.remedy_advice()
+}
+
+fn report_out_of_reach(view: &ClusterEvidence, case: &ReachCase, found: &mut FindingCollector) {
+    let remedy = kubectl_remedy(view);
+    let mut members: Vec<_> =
+        view.out_of_reach().filter(|m| !m.is_password_withheld && m.has_peers == case.has_peers).collect();
+    if remedy.is_none() {
+        members.retain(|m| !has_only_local_urls(view, m));
+    }
+    if members.is_empty() {
+        return;
+    }
+    let names = Part::members(members.iter().copied());
+    let line = sentence!("{}{}{}", case.before_names, &names, case.after_names);
+    let finding = found.add(case.severity, None, line, remedy.unwrap_or_else(|| case.next.into()));
+    if view.is_from_prometheus {
+        finding.past_statement = sentence!("Prometheus had no metrics of {}", names);
+    }
+    finding.key.subject = Some(case.subject.into());
+    finding.extend_evidence(details(members));
 }
 
 fn withheld_password(view: &ClusterView, found: &mut FindingCollector) {
@@ -157,39 +222,51 @@ fn other_cluster(input: &Evidence<'_>, found: &mut FindingCollector) {
 }
 
 fn stray_endpoints(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let view = input.view;
     other_cluster(input, found);
-    let unmatched = input.view.members.iter().filter(|m| input.view.is_unmatched_endpoint(m));
-    for m in unmatched.filter(|m| m.state != MemberState::Connecting) {
-        if m.state == MemberState::Removed {
-            let line = sentence!("{} was removed from the cluster, and its process still runs", m);
-            let f = found.add(Severity::Warning, m.id, line, "stop it, and remove it from --endpoints");
-            f.past_statement = sentence!("{} still ran after its removal", m);
-            continue;
+    for m in view.members.iter().filter(|m| view.is_unmatched_endpoint(m)) {
+        match m.state {
+            MemberState::Connecting => {}
+            MemberState::Removed => report_removed_member(m, found),
+            _ => report_unmatched_endpoint(view, m, found),
         }
-        // The member of that container has a finding of its own.
-        let container = input.view.container_of(m);
-        if container.is_some_and(|c| input.view.members.iter().any(|m| m.peer_urls == c.peer_urls)) {
-            continue;
-        }
-        let next = if m.is_in_pod() {
-            NextStep::from("wait until it has joined").then("if the pod was removed, start etcdtop again")
-        } else if container.is_some() {
-            NextStep::from("add it as a member, or remove its container")
-        } else if input.view.has_member_in(MemberState::Unstarted) {
-            // A new member reports its client URLs at its first start.
-            NextStep::from("start the new member if this is its endpoint, or correct --endpoints")
-        } else {
-            NextStep::from("correct --endpoints")
-        };
-        let has_exited = input.view.pod_report_of(m).is_some_and(|pod| pod.last_exit.is_some());
-        let (state, next) = match pod::find_cause(input.view, m) {
-            Some((cause, next)) if has_exited => (format!("and {cause}"), next),
-            _ => (m.state_with_detail(), next),
-        };
-        let line = sentence!("{} belongs to no member, {state}", m);
-        let f = found.add(Severity::Warning, None, line, next);
-        f.past_statement = sentence!("{} belonged to no member", m);
-        f.key.subject = Some(m.full_label());
-        f.members = vec![MemberKey::of(m)];
     }
+}
+
+fn report_removed_member(m: &MemberView, found: &mut FindingCollector) {
+    let line = sentence!("{} was removed from the cluster, and its process still runs", m);
+    let finding = found.add(Severity::Warning, m.id, line, "stop it, and remove it from --endpoints");
+    finding.past_statement = sentence!("{} still ran after its removal", m);
+}
+
+fn report_unmatched_endpoint(view: &ClusterEvidence, m: &MemberView, found: &mut FindingCollector) {
+    // The member of that container has a finding of its own.
+    if let Some(container) = view.container_of(m)
+        && view.members.iter().any(|member| member.peer_urls == container.peer_urls)
+    {
+        return;
+    }
+    let has_exited = view.pod_report_of(m).is_some_and(|pod| pod.last_exit.is_some());
+    let (state, next) = match pod::find_cause(view, m) {
+        Some(cause) if has_exited => (format!("and {}", cause.text), cause.next),
+        _ => (m.state_with_detail(), advise_on_unmatched_endpoint(view, m)),
+    };
+    let finding = found.add(Severity::Warning, None, sentence!("{} belongs to no member, {state}", m), next);
+    finding.past_statement = sentence!("{} belonged to no member", m);
+    finding.key.subject = Some(m.full_label());
+    finding.members = vec![MemberKey::of(m)];
+}
+
+fn advise_on_unmatched_endpoint(view: &ClusterEvidence, m: &MemberView) -> NextStep {
+    if m.is_in_pod() {
+        return NextStep::from("wait until it has joined").then("if the pod was removed, start etcdtop again");
+    }
+    if view.container_of(m).is_some() {
+        return "add it as a member, or remove its container".into();
+    }
+    // A new member reports its client URLs at its first start.
+    if view.has_member_in(MemberState::Unstarted) {
+        return "start the new member if this is its endpoint, or correct --endpoints".into();
+    }
+    "correct --endpoints".into()
 }

@@ -1,5 +1,13 @@
-//! What the connections of the member of this host show about members that wait for their peers.
+//! Finds the fault in the connections of the member of this host, while a member waits for its peers.
 //! A probe sees neither the way to this host, nor packets that are lost after the connection has opened.
+//!
+//! The first fault that applies:
+//! 1. This member cannot connect to a peer that runs.
+//! 2. It is connected to a peer that runs or is new, and packets are lost.
+//! 3. It waits, no link works, and no peer that lists it connects to it.
+//!
+//! Example: m1 has no leader. It is connected to m2 and m3, which respond, and neither connects to m1. The finding
+//! is "m1 gets no connection at its peer URL" (3).
 
 use itertools::Itertools;
 
@@ -28,7 +36,10 @@ pub struct LinkedMember<'a> {
 impl<'a> LinkedMember<'a> {
     pub fn find(evidence: &'a ClusterEvidence) -> Option<Self> {
         let (etcd, row) = evidence.local_row()?;
-        (!evidence.peer_links.is_empty()).then_some(Self { view: evidence, etcd, row })
+        if evidence.peer_links.is_empty() {
+            return None;
+        }
+        Some(Self { view: evidence, etcd, row })
     }
 
     /// Returns its rows if it waits, and no link works.
@@ -36,10 +47,13 @@ impl<'a> LinkedMember<'a> {
         if self.view.peer_links.iter().all(PeerLink::has_problem) { self.waiting_rows() } else { Vec::new() }
     }
 
-    /// A member that has never joined has a second row, for its endpoint.
     fn waiting_rows(&self) -> Vec<&'a MemberView> {
-        let is_own = |m: &MemberView| std::ptr::eq(m, self.row) || !m.listed && m.has_endpoint_of(self.etcd);
-        self.view.members.iter().filter(|m| is_own(m) && is_waiting(m)).collect()
+        self.view.members.iter().filter(|m| self.is_own_row(m) && is_waiting(m)).collect()
+    }
+
+    /// A member that has never joined has a second row, for its endpoint.
+    fn is_own_row(&self, m: &MemberView) -> bool {
+        std::ptr::eq(m, self.row) || (!m.listed && m.has_endpoint_of(self.etcd))
     }
 
     pub fn fault(&self) -> Option<LinkFault<'a>> {
@@ -102,9 +116,11 @@ impl<'a> LinkedMember<'a> {
 
     fn lacks_address_of(&self, url: &Endpoint) -> bool {
         let report = &self.etcd.settings;
+        // The URL of a container can have the address of its host.
+        if self.etcd.containers.iter().any(|container| !container.has_host_network) {
+            return false;
+        }
         match report.peer_addresses.as_deref() {
-            // The URL of a container can have the address of its host.
-            _ if self.etcd.containers.iter().any(|container| !container.has_host_network) => false,
             None | Some([]) => report.settings.lacks_address_of(url),
             Some(all) => all.iter().all(|address| report.settings.lacks_address(*address)),
         }
@@ -118,7 +134,10 @@ impl<'a> LinkedMember<'a> {
     fn waiting_at(&self, links: &[&PeerLink]) -> Option<Vec<&'a MemberView>> {
         let mut waiting = self.waiting_rows();
         waiting.extend(links.iter().filter_map(|link| self.peer(link)).filter(|m| is_waiting(m)));
-        (!links.is_empty() && !waiting.is_empty()).then_some(waiting)
+        if links.is_empty() || waiting.is_empty() {
+            return None;
+        }
+        Some(waiting)
     }
 
     fn peer(&self, link: &PeerLink) -> Option<&'a MemberView> {

@@ -1,4 +1,14 @@
-//! Rules about members that run, and cannot connect to each other.
+//! Rules about members that run, and cannot connect to each other. They read the probes of the peer URLs.
+//!
+//! - **A peer certificate is wrong** if it has expired, or lacks the address of its peer URL.
+//! - **A peer port is closed** if its probe fails. A firewall that admits only the members is normal. So from another
+//!   host, the port counts only if its member waits for its peers, and another port is open or all are closed.
+//!   Without a closed port, `peer_links.rs` looks for a fault in the connections of this host.
+//!
+//! A finding is critical if a member waits for its peers because of the fault. Otherwise it is a warning.
+//!
+//! Example: on the host of m1, the probe of m3 times out. If m3 is healthy, that is a warning. If m3 has no leader,
+//! it is critical.
 
 use itertools::Itertools;
 
@@ -7,7 +17,7 @@ use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::{Finding, Layer, MemberKey, Onset, OutageRole, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
-use crate::model::host::local_etcd::{CertificateRole, LocalEtcd};
+use crate::model::host::local_etcd::{CertificateFile, CertificateRole, LocalEtcd};
 use crate::model::host::peer_probe::{CertificateState, PeerProbe, PortState};
 use crate::model::log::Cause;
 use crate::model::text::printable;
@@ -49,109 +59,147 @@ fn explains(cause: &Finding, effect: &Finding, same_fault: RuleId) -> bool {
         && (effect.is_unavailability() || effect.is_alternative() || effect.key.rule == same_fault)
 }
 
-fn name((m, probe): &Probed<'_>) -> NamedMember {
-    let label = if m.name.is_empty() { printable(probe.url.host()).into_owned() } else { m.label() };
-    NamedMember::with_label(Some(m), label)
+/// A member that runs, with the probe of its peer URL.
+#[derive(Clone, Copy)]
+struct ProbedMember<'a> {
+    row: &'a MemberView,
+    probe: &'a PeerProbe,
+}
+
+impl ProbedMember<'_> {
+    fn name(&self) -> NamedMember {
+        let label = if self.row.name.is_empty() {
+            printable(self.probe.url.host()).into_owned()
+        } else {
+            self.row.label()
+        };
+        NamedMember::with_label(Some(self.row), label)
+    }
 }
 
 fn add<'f>(
     found: &'f mut FindingCollector,
     evidence: &ClusterEvidence,
-    faulty: &[Probed<'_>],
+    faulty: &[ProbedMember<'_>],
     line: Sentence,
     next: NextStep,
 ) -> &'f mut Finding {
     let waiting = cut_off(evidence, faulty);
     let severity = if waiting.is_empty() { Severity::Warning } else { Severity::Critical };
     let f = found.add(severity, None, line, next);
-    f.members = waiting.into_iter().chain(faulty.iter().map(|(m, _)| *m)).map(MemberKey::of).collect();
-    f.extend_evidence(probed(evidence).iter().map(|(_, probe)| {
+    f.members = waiting.into_iter().chain(faulty.iter().map(|m| m.row)).map(MemberKey::of).collect();
+    for ProbedMember { probe, .. } in probed(evidence) {
         let guess = if probe.is_guessed { " (guessed)" } else { "" };
-        format!("peer URL {}{guess}: {}", probe.url, probe.state)
-    }));
+        f.add_evidence(format!("peer URL {}{guess}: {}", probe.url, probe.state));
+    }
     f
 }
 
+/// The line and the steps are about the first member with a wrong certificate.
 fn wrong_certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
     let view = input.view;
     let faulty = with_wrong_certificate(view);
-    let Some(first @ (_, probe)) = faulty.first() else { return };
-    let file = match &view.local_etcd {
-        Some(etcd) if probe.is_own => {
-            etcd.certificates.iter().find(|file| file.role == CertificateRole::Peer)
-        }
-        _ => None,
+    let Some(first) = faulty.first() else { return };
+    let (mut line, next) = match own_certificate_file(view, first.probe) {
+        Some(file) => describe_own_certificate(view, first.probe, file),
+        None => describe_remote_certificate(view, first),
     };
-    let installation = view.installation();
-    let host = printable(probe.url.host());
-    let (problem, next) = match (probe.certificate, file) {
-        (Some(CertificateState::Expired(at)), _) => (
-            format!("expired on {}", at.strftime("%F")),
-            file.map_or_else(
-                || "renew the certificate".into(),
-                |file| installation.file_renewal_advice(file),
-            ),
-        ),
-        (_, Some(file)) => {
-            (format!("lacks its address {host}"), installation.peer_certificate_advice(file, &host))
-        }
-        (_, None) => (
-            format!("{}lacks its address", if probe.is_guessed { "probably " } else { "" }),
-            "issue a certificate with the address of its own peer URL as a subject alternative name".into(),
-        ),
-    };
-    let (subject, next): (Sentence, _) = match file {
-        Some(file) => (file.path.to_string().into(), next),
-        None => (
-            sentence!("of {}", name(first)),
-            next.then(installation.diagnose_advice("its host").only_if("if that is not enough")),
-        ),
-    };
-    let affected = MemberGroup::new(view, faulty.iter().map(name));
-    let mut line = sentence!("the peer certificate {} {}", subject, problem);
+    let affected = MemberGroup::new(view, faulty.iter().map(ProbedMember::name));
     line.extend_to(affected.clone());
     let f = add(found, view, &faulty, line, next);
-    if faulty.iter().any(|(_, probe)| probe.is_own) {
+    if faulty.iter().any(|m| m.probe.is_own) {
         f.settings.push("peer-cert-file".into());
     }
-    let verb = if probe.is_guessed { "was probably" } else { "was" };
+    let verb = if first.probe.is_guessed { "was probably" } else { "was" };
     f.past_statement = sentence!("the peer certificate {verb} wrong{}", Part::Place(affected));
+}
+
+fn own_certificate_file<'a>(view: &'a ClusterEvidence, probe: &PeerProbe) -> Option<&'a CertificateFile> {
+    if !probe.is_own {
+        return None;
+    }
+    view.local_etcd.as_ref()?.certificates.iter().find(|file| file.role == CertificateRole::Peer)
+}
+
+fn describe_own_certificate(view: &ClusterEvidence, probe: &PeerProbe, file: &CertificateFile) -> (Sentence, NextStep) {
+    let installation = view.installation();
+    if let Some(CertificateState::Expired(at)) = probe.certificate {
+        let line = format!("the peer certificate {} expired on {}", file.path, at.strftime("%F"));
+        return (line.into(), installation.file_renewal_advice(file));
+    }
+    let host = printable(probe.url.host());
+    let line = format!("the peer certificate {} lacks its address {host}", file.path);
+    (line.into(), installation.peer_certificate_advice(file, &host))
+}
+
+fn describe_remote_certificate(view: &ClusterEvidence, m: &ProbedMember<'_>) -> (Sentence, NextStep) {
+    let diagnose = view.installation().diagnose_advice("its host").only_if("if that is not enough");
+    if let Some(CertificateState::Expired(at)) = m.probe.certificate {
+        let line = sentence!("the peer certificate of {} expired on {}", m.name(), at.strftime("%F").to_string());
+        return (line, NextStep::from("renew the certificate").then(diagnose));
+    }
+    let doubt = if m.probe.is_guessed { "probably " } else { "" };
+    let line = sentence!("the peer certificate of {} {doubt}lacks its address", m.name());
+    let issue = "issue a certificate with the address of its own peer URL as a subject alternative name";
+    (line, NextStep::from(issue).then(diagnose))
 }
 
 fn closed_ports(input: &Evidence<'_>, found: &mut FindingCollector) {
     let view = input.view;
-    let all = probed(view);
-    let is_on_member = all.iter().any(|(_, probe)| probe.is_own);
-    let is_listening =
-        view.local_etcd.as_ref().is_none_or(|etcd| etcd.peering.listens_at_peer_url && !has_exited(etcd));
-    let mut closed = all.clone();
-    closed.retain(|(m, probe)| match probe.state {
-        PortState::Open => false,
-        // A host behind NAT may not reach its own public address.
-        // The rule `local_member_down` reports wrong settings, and an exit.
-        state if probe.is_own => state == PortState::Refused && is_listening,
-        _ => is_on_member || m.may_wait_for_peers(),
-    });
-    // A firewall that admits only the members is normal.
-    // It is suspect if each member runs, and none has a leader.
-    let is_suspect = is_on_member
-        || all.iter().any(|(_, probe)| probe.state == PortState::Open)
-        || closed.len() == view.members.len();
-    if closed.is_empty() || !is_suspect || view.members.len() == 1 && view.local_etcd.is_none() {
+    let closed = with_closed_port(view);
+    if closed.is_empty() {
         broken_links(view, found);
         return;
     }
-    for state in closed.iter().map(|(_, probe)| probe.state).sorted().dedup() {
-        let group = closed.iter().copied().filter(|(_, probe)| probe.state == state).collect_vec();
+    for state in closed.iter().map(|m| m.probe.state).sorted().dedup() {
+        let group = closed.iter().copied().filter(|m| m.probe.state == state).collect_vec();
         let (line, next) = describe_failure(view, state, &group);
         let f = add(found, view, &closed, line, next);
         // A dead route gives timeouts and errors in turn, and its finding must stay the same one.
-        f.key.subject = (group.len() < closed.len()).then(|| state.to_string());
-        if group.iter().any(|(_, probe)| probe.is_own) {
+        if group.len() < closed.len() {
+            f.key.subject = Some(state.to_string());
+        }
+        if group.iter().any(|m| m.probe.is_own) {
             f.settings.push("listen-peer-urls".into());
         }
-        f.cause = (state == PortState::UnknownName).then_some(Cause::PeerNameUnknown);
+        if state == PortState::UnknownName {
+            f.cause = Some(Cause::PeerNameUnknown);
+        }
     }
+}
+
+/// Returns the members whose closed peer port is a fault.
+fn with_closed_port(view: &ClusterEvidence) -> Vec<ProbedMember<'_>> {
+    if view.members.len() == 1 && view.local_etcd.is_none() {
+        return Vec::new();
+    }
+    let all = probed(view);
+    let closed = all.iter().copied().filter(|m| is_closed(view, m)).collect_vec();
+    let has_open_port = all.iter().any(|m| m.probe.state == PortState::Open);
+    // Such a firewall is suspect only if each member runs, and none has a leader.
+    let may_be_firewall_for_members = !is_on_member(view) && !has_open_port;
+    if may_be_firewall_for_members && closed.len() != view.members.len() {
+        return Vec::new();
+    }
+    closed
+}
+
+fn is_closed(view: &ClusterEvidence, m: &ProbedMember<'_>) -> bool {
+    if m.probe.state == PortState::Open {
+        return false;
+    }
+    if !m.probe.is_own {
+        return is_on_member(view) || m.row.may_wait_for_peers();
+    }
+    // The rule `local_member_down` reports wrong settings, and an exit.
+    let should_listen = view.local_etcd.as_ref().is_none_or(|etcd| etcd.peering.listens_at_peer_url && !has_exited(etcd));
+    // Only a refusal counts, because a host behind NAT may not reach its own public address.
+    should_listen && m.probe.state == PortState::Refused
+}
+
+/// Returns whether the probes come from the host of a member that runs.
+fn is_on_member(view: &ClusterEvidence) -> bool {
+    probed(view).iter().any(|m| m.probe.is_own)
 }
 
 fn has_exited(etcd: &LocalEtcd) -> bool {
@@ -160,10 +208,9 @@ fn has_exited(etcd: &LocalEtcd) -> bool {
 }
 
 /// Another program or a proxy can accept connections at the client port too.
-fn is_known_to_run(evidence: &ClusterEvidence, (m, probe): &Probed<'_>) -> bool {
-    m.state.is_responding()
-        || m.has_peers == Some(true)
-        || probe.is_own && evidence.local_etcd.as_ref().is_some_and(|etcd| etcd.has_process())
+fn is_known_to_run(evidence: &ClusterEvidence, m: &ProbedMember<'_>) -> bool {
+    let has_local_process = m.probe.is_own && evidence.local_etcd.as_ref().is_some_and(|etcd| etcd.has_process());
+    m.row.state.is_responding() || m.row.has_peers == Some(true) || has_local_process
 }
 
 fn broken_links(evidence: &ClusterEvidence, found: &mut FindingCollector) {
@@ -183,15 +230,15 @@ fn broken_links(evidence: &ClusterEvidence, found: &mut FindingCollector) {
 fn describe_failure(
     evidence: &ClusterEvidence,
     state: PortState,
-    group: &[Probed<'_>],
+    group: &[ProbedMember<'_>],
 ) -> (Sentence, NextStep) {
-    let ports = group.iter().filter_map(|(_, probe)| probe.url.tcp_port()).unique().join(", ");
+    let ports = group.iter().filter_map(|m| m.probe.url.tcp_port()).unique().join(", ");
     let names =
-        Part::Members(group.iter().map(name).sorted_by(|a, b| a.label().cmp(b.label())).collect_vec().into());
-    let hosts = group.iter().map(|(_, probe)| printable(probe.url.host())).sorted().dedup().join(", ");
-    let addresses = group.iter().map(|(_, probe)| probe.url.host_and_port()).sorted().dedup().join(", ");
+        Part::Members(group.iter().map(ProbedMember::name).sorted_by(|a, b| a.label().cmp(b.label())).collect_vec().into());
+    let hosts = group.iter().map(|m| printable(m.probe.url.host())).sorted().dedup().join(", ");
+    let addresses = group.iter().map(|m| m.probe.url.host_and_port()).sorted().dedup().join(", ");
     // If the client port answers at the same address, the address and its route are good.
-    let is_host_reached = group.iter().all(|(_, probe)| probe.url.host() == probe.endpoint.host());
+    let is_host_reached = group.iter().all(|m| m.probe.url.host() == m.probe.endpoint.host());
     let installation = evidence.installation();
     let repair_name = "repair DNS or /etc/hosts on this host: etcd needs no restart";
     let check = match state {
@@ -212,14 +259,13 @@ fn describe_failure(
         PortState::Refused => installation.by_owner("check --listen-peer-urls".into(), NextStep::default()),
         PortState::Unreachable | PortState::Timeout | PortState::Open => NextStep::default(),
     };
-    let mut open = check.after(open_port_advice(&ports));
+    let mut open = NextStep::from(open_port_advice(&ports)).then(check);
     let is_running = group.iter().all(|member| is_known_to_run(evidence, member));
     let seen = if is_running { "etcd runs on " } else { "the client port is open on " };
     if !is_running && state == PortState::Refused {
         open = open.after("check that etcd runs there, and that no other program has its ports");
     }
-    if probed(evidence).iter().any(|(_, probe)| probe.is_own)
-        && group.iter().all(|(_, probe)| !probe.is_guessed)
+    if is_on_member(evidence) && group.iter().all(|m| !m.probe.is_guessed)
     {
         let problem = format!(", but the peer port is closed to this host ({state}): {addresses}");
         (sentence!("{}{}{}", seen, names, problem), open)
@@ -230,37 +276,48 @@ fn describe_failure(
     }
 }
 
-type Probed<'a> = (&'a MemberView, &'a PeerProbe);
-
 /// Returns the probed members that still run. The member of this host is first.
-fn probed(evidence: &ClusterEvidence) -> Vec<Probed<'_>> {
-    let running = evidence.members.iter().filter(|m| m.may_wait_for_peers() || m.state.is_healthy());
-    running.filter_map(|m| with_probe(evidence, m)).sorted_by_key(|(_, probe)| !probe.is_own).collect()
+fn probed(evidence: &ClusterEvidence) -> Vec<ProbedMember<'_>> {
+    let mut members = Vec::new();
+    for row in evidence.members.iter().filter(|m| m.may_wait_for_peers() || m.state.is_healthy()) {
+        if let Some(probe) = evidence.peer_probes.iter().find(|p| row.endpoint.as_ref() == Some(&p.endpoint)) {
+            members.push(ProbedMember { row, probe });
+        }
+    }
+    members.sort_by_key(|m| !m.probe.is_own);
+    members
 }
 
-fn with_probe<'a>(evidence: &'a ClusterEvidence, m: &'a MemberView) -> Option<Probed<'a>> {
-    evidence.peer_probes.iter().find(|p| m.endpoint.as_ref() == Some(&p.endpoint)).map(|probe| (m, probe))
-}
 
 /// Returns the members that wait because of the `faulty` ones: these themselves, and all if the quorum needs
 /// them.
-fn cut_off<'a>(evidence: &'a ClusterEvidence, faulty: &[Probed<'_>]) -> Vec<&'a MemberView> {
-    let is_faulty = |m: &MemberView| faulty.iter().any(|(other, _)| std::ptr::eq(*other, m));
-    let running = probed(evidence).into_iter().map(|(m, _)| m).collect_vec();
-    let voters = running.iter().filter(|m| !m.learner);
+fn cut_off<'a>(evidence: &'a ClusterEvidence, faulty: &[ProbedMember<'_>]) -> Vec<&'a MemberView> {
+    let mut rows = probed(evidence).into_iter().map(|m| m.row).collect_vec();
     let quorum = evidence.quorum().unwrap_or(evidence.members.len() / 2 + 1);
-    let breaks_quorum = voters.clone().count() >= quorum && voters.filter(|m| !is_faulty(m)).count() < quorum;
-    running.iter().copied().filter(|m| m.may_wait_for_peers() && (breaks_quorum || is_faulty(m))).collect()
+    let running_voters = rows.iter().filter(|m| !m.learner).count();
+    let good_voters = rows.iter().filter(|m| !m.learner && !is_among(faulty, m)).count();
+    let breaks_quorum = running_voters >= quorum && good_voters < quorum;
+    if !breaks_quorum {
+        rows.retain(|m| is_among(faulty, m));
+    }
+    rows.retain(|m| m.may_wait_for_peers());
+    rows
 }
 
-fn with_wrong_certificate(evidence: &ClusterEvidence) -> Vec<Probed<'_>> {
+fn is_among(members: &[ProbedMember<'_>], row: &MemberView) -> bool {
+    members.iter().any(|m| std::ptr::eq(m.row, row))
+}
+
+fn with_wrong_certificate(evidence: &ClusterEvidence) -> Vec<ProbedMember<'_>> {
+    // A single member does not use its peer certificate.
+    if evidence.members.len() == 1 {
+        return Vec::new();
+    }
     let mut members = probed(evidence);
     // If no certificate fits a guessed URL, the peers probably use other names than the clients.
-    let is_guess_good = members.iter().any(|(_, probe)| probe.certificate == Some(CertificateState::Fits));
-    members.retain(|(_, probe)| match probe.certificate {
-        // A single member does not use its peer certificate.
-        _ if evidence.members.len() == 1 => false,
-        Some(CertificateState::LacksAddress) => !probe.is_guessed || is_guess_good,
+    let is_guess_good = members.iter().any(|m| m.probe.certificate == Some(CertificateState::Fits));
+    members.retain(|m| match m.probe.certificate {
+        Some(CertificateState::LacksAddress) => !m.probe.is_guessed || is_guess_good,
         Some(CertificateState::Expired(_)) => true,
         Some(CertificateState::Fits) | None => false,
     });
@@ -276,5 +333,5 @@ pub fn has_certificate_cause(evidence: &ClusterEvidence, m: &MemberView) -> bool
 /// Returns whether this host cannot resolve the name of a peer.
 /// etcd then also rejects a good certificate that has this name.
 pub fn has_unknown_name(evidence: &ClusterEvidence) -> bool {
-    probed(evidence).iter().any(|(_, probe)| !probe.is_own && probe.state == PortState::UnknownName)
+    probed(evidence).iter().any(|m| !m.probe.is_own && m.probe.state == PortState::UnknownName)
 }

@@ -1,36 +1,45 @@
-//! The next step for each state of a member.
+//! Chooses the severity and the next steps for a member that is not healthy.
+//!
+//! The state of the member selects one function in `advise_on_member`. Each function returns the steps of its
+//! first case that applies. These cases protect the data and the quorum:
+//! - A member that is down may have the only copy of lost writes. Then its first step is "do not start it".
+//! - A member that is stopped on another host is started only after a check of its data there.
+//! - A hung member is not restarted during an outage, during an operation, or if the quorum may need its vote.
+//!
+//! Example: m3 is hung, and m1 and m2 are healthy. That is critical. The steps find the cause, and the last one
+//! is "if it stays hung, restart this member". If m2 is hung too and m1 still has a leader, the last step is
+//! "do not restart it".
 
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::rules::data::split;
 use crate::diagnose::rules::network::peer_links::mtu_advice;
 use crate::diagnose::rules::rule::member_command;
-use crate::model::log::LogEvent;
+use crate::model::log::{LogEvent, LogReport};
 use crate::model::{
     ClusterEvidence, ClusterView, Endpoint, MemberState, MemberView, Part, Sentence, Severity, sentence,
 };
 
-/// With a quorum, a restart of the one member is safe.
-const IF_HUNG: &str = "if it stays hung, restart this member";
-const KEEP_HUNG: &str = "do not restart it while the cluster has a leader: it may still vote";
-const HUNG_IN_OPERATION: &str = "wait, and do not restart it: the operation may keep its disk busy";
+/// A member that loads its data, or a learner that has not started, is a note. A voter that has not started is
+/// a warning. All other states are critical. In an outage, only that learner is still a note.
+pub fn severity_of(view: &ClusterEvidence, m: &MemberView) -> Severity {
+    match m.state {
+        MemberState::Unstarted if m.learner => Severity::Note,
+        MemberState::Unstarted if !has_outage(view) => Severity::Warning,
+        MemberState::Starting if !has_outage(view) => Severity::Note,
+        _ => Severity::Critical,
+    }
+}
 
-/// `None` if another finding covers the state of the member. `host` is the name of its host, if it is known.
-pub fn advise_on_member(
-    input: &Evidence<'_>,
-    m: &MemberView,
-    host: Option<String>,
-) -> Option<(Severity, NextStep)> {
-    let has_outage = has_outage(input.view);
-    let if_hung = if input.view.may_need_hung_voters() { KEEP_HUNG } else { IF_HUNG };
-    let installation = input.view.installation_of(m);
-    let (read_log, find_cause) = (installation.log_advice(), input.view.cause_advice(m));
-    let is_elsewhere = input.view.can_host_tell_more(m);
-    let host = host.unwrap_or_else(|| "its host".into());
-    Some(match m.state {
-        // The finding about the outage has the reason already.
-        MemberState::NoLeader if has_outage => return None,
-        _ if input.view.members.iter().all(is_rejected) => return None,
+/// Returns `None` if the member needs no finding, or another finding covers its state.
+/// `host` is the name of its host in the steps.
+pub fn advise_on_member(input: &Evidence<'_>, m: &MemberView, host: &str) -> Option<NextStep> {
+    let view = input.view;
+    // The finding about the outage has the reason already.
+    if view.members.iter().all(is_rejected) || (m.state == MemberState::NoLeader && has_outage(view)) {
+        return None;
+    }
+    let next = match m.state {
         // A signal judges slow members, from more than one poll. A removed member is not in
         // the member list and counts as an unmatched endpoint.
         MemberState::Ok
@@ -39,104 +48,186 @@ pub fn advise_on_member(
         | MemberState::OutOfReach
         | MemberState::Removed
         | MemberState::Slow => return None,
-        MemberState::Refused | MemberState::Unreachable if split::may_have_only_copy(input.view, m) => {
-            critical(find_cause.after("do not start it"))
-        }
 
-        MemberState::Hung | MemberState::Starting if has_outage => {
-            let next = if is_elsewhere { read_log.on(&host) } else { read_log };
-            critical(if m.may_wait_for_peers() { next.after(advise_on_waiting(input.view)) } else { next })
+        MemberState::Refused | MemberState::Unreachable if split::may_have_only_copy(view, m) => {
+            NextStep::from("do not start it").then(view.cause_advice(m))
         }
-        MemberState::Starting => (Severity::Note, "wait: it loads its data".into()),
-        MemberState::Restarting => critical(advise_on_restarts(input.view, m)),
-        MemberState::Hung
-            if input.history.is_in_maintenance() && input.history.has_maintenance_at(m.since) =>
-        {
-            critical(HUNG_IN_OPERATION)
+        MemberState::Refused if input.sources.is_lab => advise_on_refusal_in_lab(view, m),
+        MemberState::Refused => advise_on_refusal(view, m),
+        MemberState::Unreachable => advise_on_unreachable(view, m),
+
+        MemberState::Hung | MemberState::Starting if has_outage(view) => advise_during_outage(view, m, host),
+        MemberState::Hung => advise_on_hung(input, m, host),
+        MemberState::Starting => "wait: it loads its data".into(),
+        MemberState::Restarting => advise_on_restarts(view, m),
+
+        MemberState::NoLeader => advise_on_missing_leader(view, m),
+        MemberState::Unstarted => advise_on_unstarted(view, m),
+        MemberState::Tls => check_certificates(),
+        MemberState::Auth => "check --user and its role".into(),
+        MemberState::Failing if !m.listed => "use a member's client URL instead".into(),
+        MemberState::Failing => view.installation_of(m).log_advice(),
+    };
+    Some(next)
+}
+
+fn advise_on_refusal_in_lab(view: &ClusterEvidence, m: &MemberView) -> NextStep {
+    NextStep::with_action("start the member, if it has its data", Action::StartInLab)
+        .then(view.cause_advice(m).only_if("if it exits"))
+}
+
+fn advise_on_refusal(view: &ClusterEvidence, m: &MemberView) -> NextStep {
+    let installation = view.installation();
+    let find_cause = view.cause_advice(m);
+    if !installation.row().can_inspect_host {
+        return find_cause;
+    }
+    let is_outage = view.outage().is_some();
+    let is_on_this_host = !view.can_host_tell_more(m);
+    if is_on_this_host {
+        let start = if is_outage { "start etcd there if it has its data" } else { "start etcd there" };
+        return NextStep::from(start).then(find_cause.only_if("if it exits"));
+    }
+    // A member without its data can start an empty cluster, and the leader can overwrite the only copy of a
+    // write.
+    let check_and_start = NextStep::shell("check the data", "etcdtop diagnose")
+        .on("that host")
+        .then("start etcd there if its data is good");
+    let is_managed_learner = m.learner && installation.kind.is_managed();
+    if is_outage || !m.listed || is_managed_learner {
+        return check_and_start;
+    }
+    // `kubeadm reset` leaves the member in the list if it cannot reach the cluster.
+    let remove = NextStep::shell("if the host was reset, see how to remove it", "etcdtop member remove --help");
+    check_and_start.then(remove)
+}
+
+fn advise_on_unreachable(view: &ClusterEvidence, m: &MemberView) -> NextStep {
+    let find_cause = view.cause_advice(m);
+    if view.container_of(m).is_some() {
+        return find_cause;
+    }
+    if view.is_from_prometheus {
+        return NextStep::from("connect to the cluster").then(find_cause.only_if("if that fails"));
+    }
+    if m.listed && m.client_urls.is_empty() {
+        return find_cause.only_if("because it has never joined this cluster");
+    }
+    if is_closed_on_loopback(m) {
+        return advise_on_loopback(view, m);
+    }
+    if let Some(remedy) = m.remedy_advice() {
+        return remedy;
+    }
+    let check = NextStep::from("check host, network and firewall");
+    let is_lost_voter = m.is_voter() && m.has_peers == Some(false);
+    let can_be_removed = !has_outage(view) && view.installation_of(m).row().can_inspect_host;
+    if is_lost_voter && can_be_removed {
+        return check.then(NextStep::new("if it is gone for good, remove it", member_command("remove", m)));
+    }
+    check
+}
+
+/// Returns the steps for a member that is hung or starting, while the cluster does not work.
+fn advise_during_outage(view: &ClusterEvidence, m: &MemberView, host: &str) -> NextStep {
+    let mut read_log = view.installation_of(m).log_advice();
+    if view.can_host_tell_more(m) {
+        read_log = read_log.on(host);
+    }
+    if m.may_wait_for_peers() {
+        return NextStep::from(advise_on_waiting(view)).then(read_log);
+    }
+    read_log
+}
+
+/// Returns the steps for a hung member of a cluster that works.
+fn advise_on_hung(input: &Evidence<'_>, m: &MemberView, host: &str) -> NextStep {
+    let view = input.view;
+    if input.history.is_in_maintenance() && input.history.has_maintenance_at(m.since) {
+        return "wait, and do not restart it: the operation may keep its disk busy".into();
+    }
+    let last_step = if view.may_need_hung_voters() {
+        "do not restart it while the cluster has a leader: it may still vote"
+    } else {
+        "if it stays hung, restart this member"
+    };
+    let installation = view.installation_of(m);
+    if view.can_host_tell_more(m) {
+        let read_kernel_log = NextStep::shell("read the kernel log", "dmesg");
+        return installation.diagnose_advice(host).then(read_kernel_log).on(host).then(last_step);
+    }
+    let mut next = installation.log_advice();
+    if m.may_wait_for_peers() && !view.peer_links.is_empty() {
+        next = next.then(advise_on_links(view));
+        // A restart only starts the same wait again.
+        if is_still_joining(view, m) {
+            return next;
         }
-        MemberState::Hung if is_elsewhere => {
-            let read_kernel_log = NextStep::shell("read the kernel log", "dmesg");
-            critical(installation.diagnose_advice(&host).then(read_kernel_log).on(&host).then(if_hung))
-        }
-        MemberState::Hung if m.may_wait_for_peers() && !input.view.peer_links.is_empty() => {
-            let next = read_log.then(advise_on_links(input.view));
-            // A restart only starts the same wait again.
-            critical(if is_still_joining(input.view, m) { next } else { next.then(if_hung) })
-        }
-        MemberState::Hung => critical(read_log.then(if_hung)),
-        MemberState::Refused if input.sources.is_lab => {
-            let start = NextStep::with_action("start the member, if it has its data", Action::StartInLab);
-            critical(start.then(find_cause.only_if("if it exits")))
-        }
-        MemberState::Refused => critical(advise_on_refusal(input.view, m)),
-        MemberState::Unreachable if input.view.container_of(m).is_some() => critical(find_cause),
-        MemberState::Unreachable if input.view.is_from_prometheus => {
-            critical(find_cause.only_if("if that fails").after("connect to the cluster"))
-        }
-        MemberState::Unreachable if m.listed && m.client_urls.is_empty() => {
-            critical(find_cause.only_if("because it has never joined this cluster"))
-        }
-        MemberState::Unreachable if is_closed_on_loopback(m) => critical(advise_on_loopback(input.view, m)),
-        MemberState::Unreachable
-            if m.has_peers == Some(false)
-                && m.is_voter()
-                && !has_outage
-                && m.remedy_steps.is_empty()
-                && installation.row().can_inspect_host =>
-        {
-            let remove = NextStep::new("if it is gone for good, remove it", member_command("remove", m));
-            critical(remove.after("check host, network and firewall"))
-        }
-        MemberState::Unreachable => {
-            critical(m.remedy_advice().unwrap_or_else(|| "check host, network and firewall".into()))
-        }
-        MemberState::Tls => (Severity::Critical, check_certificates()),
-        MemberState::Auth => critical("check --user and its role"),
-        // See `poll/merge/former_leader.rs`.
-        MemberState::NoLeader if m.status.as_ref().is_some_and(|s| s.leader.is_some()) => {
-            critical("its disk may hang: check disk and log, then restart it")
-        }
-        MemberState::NoLeader => critical(find_cause.after("check its network and peer URLs")),
-        MemberState::Unstarted if m.learner => {
-            let by_user = NextStep::new("start it, or remove it", member_command("remove", m));
-            let wait = find_cause.only_if("if it does not").after("wait until it has joined");
-            (Severity::Note, installation.by_owner(by_user, wait))
-        }
-        // Removing it needs a quorum too.
-        MemberState::Unstarted if has_outage => critical("start it: the quorum needs its vote"),
-        MemberState::Unstarted => {
-            let text = installation.by_owner(
-                "it counts for the quorum: start it, or remove it",
-                "it blocks each join: unless it is starting now, remove it",
-            );
-            (Severity::Warning, NextStep::new(text, member_command("remove", m)))
-        }
-        MemberState::Failing if !m.listed => critical("use a member's client URL instead"),
-        MemberState::Failing => critical(read_log),
-    })
+    }
+    next.then(last_step)
+}
+
+fn advise_on_missing_leader(view: &ClusterEvidence, m: &MemberView) -> NextStep {
+    // See `poll/merge/former_leader.rs`.
+    let reports_old_leader = m.status.as_ref().is_some_and(|status| status.leader.is_some());
+    if reports_old_leader {
+        return "its disk may hang: check disk and log, then restart it".into();
+    }
+    NextStep::from("check its network and peer URLs").then(view.cause_advice(m))
+}
+
+fn advise_on_unstarted(view: &ClusterEvidence, m: &MemberView) -> NextStep {
+    let is_managed = view.installation_of(m).kind.is_managed();
+    let remove = member_command("remove", m);
+    if m.learner && is_managed {
+        return NextStep::from("wait until it has joined").then(view.cause_advice(m).only_if("if it does not"));
+    }
+    if m.learner {
+        return NextStep::new("start it, or remove it", remove);
+    }
+    // Removing it needs a quorum too.
+    if has_outage(view) {
+        return "start it: the quorum needs its vote".into();
+    }
+    if is_managed {
+        return NextStep::new("it blocks each join: unless it is starting now, remove it", remove);
+    }
+    NextStep::new("it counts for the quorum: start it, or remove it", remove)
 }
 
 /// Only the sender sees that its packets are lost.
-fn advise_on_links(evidence: &ClusterEvidence) -> NextStep {
+fn advise_on_links(view: &ClusterEvidence) -> NextStep {
     let check =
         NextStep::shell("check the link to this member", "etcdtop diagnose").on("the host of the leader");
-    match evidence.peer_links.iter().filter_map(|link| Some(link.traffic?.mtu)).max() {
+    match view.peer_links.iter().filter_map(|link| Some(link.traffic?.mtu)).max() {
         Some(mtu) => check.then(mtu_advice(mtu)),
         None => check,
     }
 }
 
 /// Returns whether the log has the last start, and etcd has not become ready since.
-fn is_still_joining(evidence: &ClusterEvidence, m: &MemberView) -> bool {
-    // A member that has never joined has a second row, for its endpoint.
-    let etcd = evidence.local_etcd.as_deref().filter(|etcd| m.has_endpoint_of(etcd));
-    let Some(log) = evidence.log_of(m).or_else(|| etcd?.log.as_ref()) else { return false };
-    log.times_of(LogEvent::Started).next_back() > log.times_of(LogEvent::Ready).next_back()
+fn is_still_joining(view: &ClusterEvidence, m: &MemberView) -> bool {
+    let Some(log) = find_log(view, m) else { return false };
+    let last_start = log.times_of(LogEvent::Started).next_back();
+    let last_ready = log.times_of(LogEvent::Ready).next_back();
+    last_start > last_ready
 }
 
-/// Returns whether neither the polls nor the peer check have found a cluster that works.
-pub fn has_outage(evidence: &ClusterEvidence) -> bool {
-    evidence.outage().is_some() && !evidence.has_peer_quorum()
+fn find_log<'a>(view: &'a ClusterEvidence, m: &MemberView) -> Option<&'a LogReport> {
+    if let Some(log) = view.log_of(m) {
+        return Some(log);
+    }
+    // A member that has never joined has a second row, for its endpoint.
+    let etcd = view.local_etcd.as_deref()?;
+    if !m.has_endpoint_of(etcd) {
+        return None;
+    }
+    etcd.log.as_ref()
+}
+
+/// Returns whether the cluster does not work, as far as the polls and the peer check show.
+pub fn has_outage(view: &ClusterEvidence) -> bool {
+    view.outage().is_some() && !view.has_peer_quorum()
 }
 
 pub fn is_closed_on_loopback(m: &MemberView) -> bool {
@@ -145,51 +236,25 @@ pub fn is_closed_on_loopback(m: &MemberView) -> bool {
         && m.endpoint.as_ref().is_some_and(Endpoint::is_loopback)
 }
 
-pub fn advise_on_loopback(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
-    evidence.cause_advice(m).then("if you use a tunnel, check it")
+pub fn advise_on_loopback(view: &ClusterEvidence, m: &MemberView) -> NextStep {
+    view.cause_advice(m).then("if you use a tunnel, check it")
 }
 
 /// etcd listens as soon as it starts. It responds after it has loaded its data and joined a quorum.
 pub fn advise_on_waiting(view: &ClusterView) -> Sentence {
-    let stopped =
-        view.members.iter().filter(|m| m.state == MemberState::Refused && !view.is_unmatched_endpoint(m));
-    let first = match Part::members(stopped) {
-        stopped if stopped.is_empty() => "check that the members reach each other".into(),
-        stopped => sentence!("repair {}", &stopped),
-    };
-    sentence!("{}: after a start, etcd waits for a quorum", &first)
-}
-
-fn advise_on_refusal(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
-    let find_cause = evidence.cause_advice(m);
-    // A member without its data can start an empty cluster, and the leader can overwrite the only copy of a
-    // write.
-    let check_first = NextStep::shell("check the data", "etcdtop diagnose")
-        .on("that host")
-        .then("start etcd there if its data is good");
-    match (evidence.outage(), evidence.can_host_tell_more(m)) {
-        _ if !evidence.installation().row().can_inspect_host => find_cause,
-        (Some(_), false) => find_cause.only_if("if it exits").after("start etcd there if it has its data"),
-        // `kubeadm reset` leaves the member in the list if it cannot reach the cluster.
-        (None, true) if m.listed && evidence.installation().by_owner(true, !m.learner) => {
-            let remove = NextStep::shell(
-                "if the host was reset, see how to remove it",
-                "etcdtop member remove --help",
-            );
-            check_first.then(remove)
-        }
-        (_, true) => check_first,
-        (None, false) => find_cause.only_if("if it exits").after("start etcd there"),
+    let stopped = Part::members(
+        view.members.iter().filter(|m| m.state == MemberState::Refused && !view.is_unmatched_endpoint(m)),
+    );
+    if stopped.is_empty() {
+        return "check that the members reach each other: after a start, etcd waits for a quorum".into();
     }
+    sentence!("repair {}: after a start, etcd waits for a quorum", stopped)
 }
 
-pub fn advise_on_restarts(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
-    evidence.cause_advice(m).only_if("because etcd exits")
+pub fn advise_on_restarts(view: &ClusterEvidence, m: &MemberView) -> NextStep {
+    view.cause_advice(m).only_if("because etcd exits")
 }
 
-fn critical(next: impl Into<NextStep>) -> (Severity, NextStep) {
-    (Severity::Critical, next.into())
-}
 
 pub fn check_certificates() -> NextStep {
     NextStep::etcdtop("check certificates", "config show")
@@ -197,5 +262,5 @@ pub fn check_certificates() -> NextStep {
 
 /// Returns whether the server was reached, but TLS failed or its user is not trusted.
 pub fn is_rejected(m: &MemberView) -> bool {
-    m.state == MemberState::Tls || m.state == MemberState::Unreachable && !m.remedy_steps.is_empty()
+    m.state == MemberState::Tls || (m.state == MemberState::Unreachable && !m.remedy_steps.is_empty())
 }

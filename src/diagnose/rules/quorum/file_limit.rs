@@ -1,4 +1,14 @@
-//! Members that look hung, because etcd accepts no more clients. Its open connections go on.
+//! Finds members that only look hung, because etcd is at its limit of open files and accepts no new client.
+//! Its open connections still work.
+//!
+//! The limit is the cause if all of this is true:
+//! 1. A member was measured at its limit.
+//! 2. A member is hung, has never responded to etcdtop, and was not measured below its limit.
+//!    See `may_be_hung_at_limit` for the exceptions.
+//! 3. The cluster works. Or no member responds, and all of them are hung as in 2.
+//!
+//! Example: m1 runs on this host and is at its limit. m1, m2 and m3 have been hung since etcdtop started.
+//! One finding covers all three. If m3 refuses connections instead, the limit is not the cause.
 
 use itertools::Itertools;
 
@@ -27,24 +37,24 @@ impl<'a> FileShortage<'a> {
         }
         let mut shortage = Self { full: Vec::new(), hung: Vec::new() };
         for m in &view.members {
-            match file_use(view, m) {
-                Some(files) if files.is_full() => shortage.full.push((m, files)),
-                Some(_) => continue,
-                None => {}
+            if let Some(files) = file_use(view, m) {
+                if !files.is_full() {
+                    continue;
+                }
+                shortage.full.push((m, files));
             }
-            // A busy disk or CPU only delays a response, but a suspended process gives none.
-            let is_stalled = input.stall_of(m).is_some_and(|stall| stall.signal.layer == Layer::Process);
-            // A member that has responded before had a connection, which the limit does not close.
-            if m.state == MemberState::Hung && m.status.is_none() && m.has_peers != Some(false) && !is_stalled
-            {
+            if may_be_hung_at_limit(input, m) {
                 shortage.hung.push(m);
             }
+        }
+        if shortage.full.is_empty() || shortage.hung.is_empty() {
+            return None;
         }
         // The limit must not hide members that are really down.
         if view.outage().is_some() && shortage.hung.len() < view.members.len() {
             return None;
         }
-        (!shortage.full.is_empty() && !shortage.hung.is_empty()).then_some(shortage)
+        Some(shortage)
     }
 
     pub fn covers(&self, m: &MemberView) -> bool {
@@ -86,11 +96,27 @@ impl<'a> FileShortage<'a> {
     }
 }
 
+fn may_be_hung_at_limit(input: &Evidence<'_>, m: &MemberView) -> bool {
+    if m.state != MemberState::Hung {
+        return false;
+    }
+    // The limit closes no connection: neither that of etcdtop, nor those of the other members.
+    if m.status.is_some() || m.has_peers == Some(false) {
+        return false;
+    }
+    // A busy disk or CPU only delays a response, but a suspended process gives none.
+    let is_suspended = input.stall_of(m).is_some_and(|stall| stall.signal.layer == Layer::Process);
+    !is_suspended
+}
+
 /// A member at its limit answers no scrape, but its host still shows the numbers.
 fn file_use(evidence: &ClusterEvidence, m: &MemberView) -> Option<FileUse> {
     if let Some(files) = evidence.known_host(m).and_then(|host| host.files) {
         return Some(files);
     }
-    let metrics = m.metrics.as_ref().filter(|_| m.state.can_be_measured())?;
+    if !m.state.can_be_measured() {
+        return None;
+    }
+    let metrics = m.metrics.as_ref()?;
     Some(FileUse { open: metrics.open_fds?, limit: metrics.max_fds? })
 }

@@ -1,4 +1,10 @@
-//! Rules about voters and learners.
+//! Notes about the number of voters, and about learners.
+//!
+//! - One voter, or an even number of voters, is a note. There is none while a member has failed.
+//! - Each learner is a note. A learner that has failed gets it only during an outage.
+//!
+//! Example: two voters and a learner give both notes. Their steps are to finish adding the learner, and to
+//! promote it.
 
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
@@ -8,7 +14,7 @@ use crate::diagnose::history::series::{after, average};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, member_command};
 use crate::diagnose::signals::names;
 use crate::model::metrics::NOW;
-use crate::model::{MemberView, Role, Sentence, Severity, sentence};
+use crate::model::{ClusterView, MemberView, Role, Sentence, Severity, sentence};
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -39,19 +45,25 @@ fn voter_count(input: &Evidence<'_>, found: &mut FindingCollector) {
         return;
     }
     let voters = input.view.voter_count();
-    let even =
-        format!("{voters} voters tolerate no more failures than a cluster of {}", voters.saturating_sub(1));
-    let (line, next) = match voters {
-        1 => ("one voter: the cluster tolerates no failure".into(), "add two voters to tolerate one failure"),
-        _ if voters == 0 || !voters.is_multiple_of(2) => return,
-        2 => (even, "add a third voter"),
-        _ => (even, "add or remove one voter"),
+    let line = if voters == 1 {
+        "one voter: the cluster tolerates no failure".to_owned()
+    } else if voters > 0 && voters.is_multiple_of(2) {
+        format!("{voters} voters tolerate no more failures than a cluster of {}", voters - 1)
+    } else {
+        return;
     };
-    let next = match input.view.members.iter().find(|m| m.learner) {
-        Some(m) => sentence!("finish adding {}, which is still a learner", m),
-        None => next.into(),
-    };
-    found.add(Severity::Note, None, line, next);
+    found.add(Severity::Note, None, line, advise_on_voter_count(input.view));
+}
+
+fn advise_on_voter_count(view: &ClusterView) -> Sentence {
+    if let Some(learner) = view.members.iter().find(|m| m.learner) {
+        return sentence!("finish adding {}, which is still a learner", learner);
+    }
+    match view.voter_count() {
+        1 => "add two voters to tolerate one failure".into(),
+        2 => "add a third voter".into(),
+        _ => "add or remove one voter".into(),
+    }
 }
 
 fn learners(input: &Evidence<'_>, found: &mut FindingCollector) {
@@ -83,8 +95,9 @@ fn describe_requests(input: &Evidence<'_>, learner: &MemberView) -> Option<Strin
     let from = input.history.scrape_window(input.view, id, NOW).first()?.from;
     let periods = after(input.history.periods(id, names::CLIENT_WRITES), from);
     // etcdtop logs in and reads a few keys, but only at its start.
-    let busy = periods.iter().skip(1).filter(|period| period.sum > 0.0).count();
-    if busy < 2 || busy * 2 < periods.len() {
+    let busy_count = periods.iter().skip(1).filter(|period| period.sum > 0.0).count();
+    let is_mostly_busy = busy_count >= 2 && busy_count * 2 >= periods.len();
+    if !is_mostly_busy {
         return None;
     }
     let rate = Unit::BytesPerSecond.format(average(periods)?);

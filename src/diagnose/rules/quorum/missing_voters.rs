@@ -1,4 +1,13 @@
-//! The voters that the member of this host waits for. Until it has a quorum, only its db has the member list.
+//! Finds the voters that the member of this host waits for. Until it has a quorum, only its db has the member list.
+//!
+//! A voter is missing if it does not run, or has never joined. There is a result only if the data of this host is
+//! good and complete, and `choose_repair` has chosen one of these:
+//! - Start the others. If one of them is unreachable, the first step checks the network.
+//! - Make a new cluster, while a voter has never joined. The first start of that voter loses nothing, so it is the
+//!   step here.
+//!
+//! Example: m1 restarts while m2 is stopped and m3 is unreachable. The states are
+//! "m2 refuses connections; m3 does not respond". The steps check the network, and then start m2 and m3.
 
 use itertools::Itertools;
 
@@ -15,31 +24,35 @@ pub struct MissingVoters {
     /// The repair that loses nothing.
     pub next: NextStep,
     /// The peer URLs of the voters that were never started, if the quorum needs one of them.
-    pub unstarted: Option<String>,
+    pub unstarted_urls: Option<String>,
 }
 
 /// Returns `None` if enough voters run, or if the member needs another repair first.
-pub fn find(evidence: &ClusterEvidence) -> Option<MissingVoters> {
-    let repair = repair_evidence(evidence)?;
-    if !matches!(repair.own.data, OwnData::Good(_)) || repair.has_lost_data() {
+pub fn find(view: &ClusterEvidence) -> Option<MissingVoters> {
+    let evidence = repair_evidence(view)?;
+    if !matches!(evidence.own.data, OwnData::Good(_)) || evidence.has_lost_data() {
         return None;
     }
-    let voters = repair.peers.iter().filter(|peer| peer.is_listed && !peer.record.is_learner);
+    let voters = evidence.peers.iter().filter(|peer| peer.is_listed && !peer.record.is_learner);
     let missing = voters.filter(|peer| peer.running().is_none() || is_unstarted(peer)).collect_vec();
-    let choice = choose_repair(&repair);
-    let (next, unstarted) = match choice.repair {
-        Repair::StartOthers { .. } if missing.iter().any(|peer| peer.state == PeerState::Unreachable) => {
-            (advise(&repair, &choice).after("check hosts, network and firewall"), None)
+    let states = missing.iter().map(|peer| describe(peer)).join("; ");
+    let choice = choose_repair(&evidence);
+    match choice.repair {
+        Repair::StartOthers { .. } => {
+            let mut next = advise(&evidence, &choice);
+            if missing.iter().any(|peer| peer.state == PeerState::Unreachable) {
+                next = NextStep::from("check hosts, network and firewall").then(next);
+            }
+            Some(MissingVoters { states, next, unstarted_urls: None })
         }
-        Repair::StartOthers { .. } => (advise(&repair, &choice), None),
         Repair::NewCluster(_) => {
-            let new = missing.iter().filter(|peer| is_unstarted(peer)).collect_vec();
-            let urls = new.iter().map(|peer| peer.label()).join(", ");
-            (advise_first_start(&repair, new.first()?).into(), Some(urls))
+            let unstarted = missing.into_iter().filter(|peer| is_unstarted(peer)).collect_vec();
+            let next = advise_first_start(&evidence, unstarted.first()?);
+            let urls = unstarted.iter().map(|peer| peer.label()).join(", ");
+            Some(MissingVoters { states, next, unstarted_urls: Some(urls) })
         }
-        _ => return None,
-    };
-    Some(MissingVoters { states: missing.into_iter().map(describe).join("; "), next, unstarted })
+        _ => None,
+    }
 }
 
 fn is_unstarted(peer: &Peer) -> bool {
@@ -50,29 +63,38 @@ fn describe(peer: &Peer) -> String {
     let label = peer.label();
     match peer.state {
         PeerState::Running(_) => format!("the voter {label} has never joined, and its port is in use"),
-        _ if is_unstarted(peer) => format!("the voter {label} has never joined"),
+        PeerState::Stopped | PeerState::Unreachable if is_unstarted(peer) => {
+            format!("the voter {label} has never joined")
+        }
         PeerState::Stopped => format!("{label} refuses connections"),
         PeerState::Unreachable => format!("{label} does not respond"),
     }
 }
 
 /// A new member gets the member list from a peer port, which needs no quorum.
-fn advise_first_start(evidence: &RepairEvidence, new: &Peer) -> String {
-    let others = evidence.peers.iter().filter(|peer| peer.is_listed).map(|peer| {
-        let name = match peer.record.name.raw() {
-            _ if peer == new => "ITS_NAME".into(),
-            "" => peer.record.id.to_string(),
-            name => name.into(),
+fn advise_first_start(evidence: &RepairEvidence, new: &Peer) -> NextStep {
+    if evidence.own.setup.installation.kind.is_managed() {
+        return format!("start the new voter at {} (loses nothing)", new.label()).into();
+    }
+    let members = shell_quoted(&initial_cluster(evidence, new));
+    let flags = format!("--initial-cluster-state=existing --initial-cluster={members}");
+    format!("start the new voter (loses nothing) with {flags}").into()
+}
+
+/// Returns the value of `--initial-cluster` for the first start of `new`.
+fn initial_cluster(evidence: &RepairEvidence, new: &Peer) -> String {
+    let mut members = vec![entries(evidence.own.name.raw(), &evidence.own.peer_urls)];
+    for peer in evidence.peers.iter().filter(|peer| peer.is_listed) {
+        let name = if peer == new {
+            "ITS_NAME".to_owned()
+        } else if is_unstarted(peer) {
+            peer.record.id.to_string()
+        } else {
+            peer.record.name.raw().to_owned()
         };
-        entries(&name, &peer.record.peer_urls)
-    });
-    let own = &evidence.own;
-    let members = [entries(own.name.raw(), &own.peer_urls)].into_iter().chain(others).join(",");
-    let flags = format!("--initial-cluster-state=existing --initial-cluster={}", shell_quoted(&members));
-    own.setup.installation.by_owner(
-        format!("start the new voter (loses nothing) with {flags}"),
-        format!("start the new voter at {} (loses nothing)", new.label()),
-    )
+        members.push(entries(&name, &peer.record.peer_urls));
+    }
+    members.join(",")
 }
 
 fn entries(name: &str, urls: &[UntrustedText]) -> String {

@@ -1,4 +1,16 @@
 //! Explains from the state and the log of a pod why its member is not healthy.
+//!
+//! | the pod | the cause |
+//! |---|---|
+//! | runs | the error in its log with which etcd cannot join, if there is one |
+//! | does not run, but its member responds | none: the report is older than the last poll |
+//! | has exited or restarted | the first of: an OOM kill, an error at the exit, an error at the join, the exit code |
+//! | does not run for another reason | that reason, such as a missing image |
+//!
+//! For an error in the log, the step is to run `diagnose` on the node, if that can find more.
+//! Otherwise `advise_on_known_cause` chooses the steps, or the user must read the log.
+//!
+//! Example: a pod was OOM-killed, and its log also has an error. The cause is the OOM kill.
 
 use crate::advice::causes::more_memory_advice;
 use crate::advice::installation::Procedure;
@@ -10,72 +22,90 @@ use crate::model::log::{Cause, LogError};
 use crate::model::text::shell_quoted;
 use crate::model::{ClusterEvidence, MemberState, MemberView};
 
-/// Returns the cause and the next step, or `None` if the pod shows no cause.
-pub fn find_cause(evidence: &ClusterEvidence, m: &MemberView) -> Option<(String, NextStep)> {
-    let report = evidence.pod_report_of(m)?;
-    let installation = evidence.installation_of(m);
-    Some(match &report.state {
-        PodState::Running => {
-            from_log(evidence, m, report, "cannot join", report.log.as_ref()?.join_error.as_ref()?)
-        }
-        // The report is older than the last poll.
-        _ if m.state.is_responding() => return None,
-        PodState::Missing => (
-            "its pod is not running: it does not exist".into(),
-            match installation.stateful_set {
-                Some(_) => installation
-                    .shell_step("check replicas and events", "{kubectl} describe statefulset {stateful_set}"),
-                None if installation.row().can_inspect_host => evidence.cause_advice(m),
-                None => installation.shell_step("find out what has deleted it", "{kubectl} get events"),
-            },
-        ),
-        PodState::Terminating => (
-            "its pod is not running: it is terminating".into(),
-            installation.shell_step("if it stays, check its node", "{kubectl} get nodes").after("wait"),
-        ),
-        PodState::Unscheduled(reason) => (
-            format!("its pod is unschedulable ({reason})"),
-            installation.shell_step(
-                "make the pod schedulable: check nodes and volumes",
-                "{kubectl} describe pod {pod}",
-            ),
-        ),
-        PodState::NoImage(reason) => (
-            format!("its node cannot pull the image ({reason})"),
-            installation.shell_step("correct the image or its pull secret", "{kubectl} describe pod {pod}"),
-        ),
-        PodState::Waiting(reason) => {
-            let event = report.events.first().map(|event| format!(". Last event: {event}"));
-            (
-                format!("its pod is not running ({reason}){}", event.unwrap_or_default()),
-                installation.shell_step("find out what it waits for", "{kubectl} describe pod {pod}"),
-            )
-        }
-        PodState::Exited | PodState::Restarted => exit_cause(evidence, m, report)?,
-    })
+const DESCRIBE_POD: &str = "{kubectl} describe pod {pod}";
+
+/// Why the member of a pod is not healthy.
+pub struct PodCause {
+    /// A clause such as `its pod is not running: it is terminating`.
+    pub text: String,
+    pub next: NextStep,
 }
 
-fn exit_cause(evidence: &ClusterEvidence, m: &MemberView, report: &PodReport) -> Option<(String, NextStep)> {
+/// Returns `None` if the member has no pod, or the pod shows no cause.
+pub fn find_cause(evidence: &ClusterEvidence, m: &MemberView) -> Option<PodCause> {
+    let report = evidence.pod_report_of(m)?;
+    if report.state != PodState::Running && m.state.is_responding() {
+        return None;
+    }
+    let installation = evidence.installation_of(m);
+    let cause = match &report.state {
+        PodState::Running => {
+            let error = report.log.as_ref()?.join_error.as_ref()?;
+            cause_from_log(evidence, m, report, "cannot join", error)
+        }
+        PodState::Exited | PodState::Restarted => exit_cause(evidence, m, report)?,
+        PodState::Missing => PodCause {
+            text: "its pod is not running: it does not exist".into(),
+            next: advise_on_missing_pod(evidence, m),
+        },
+        PodState::Terminating => PodCause {
+            text: "its pod is not running: it is terminating".into(),
+            next: NextStep::from("wait")
+                .then(installation.shell_step("if it stays, check its node", "{kubectl} get nodes")),
+        },
+        PodState::Unscheduled(reason) => PodCause {
+            text: format!("its pod is unschedulable ({reason})"),
+            next: installation.shell_step("make the pod schedulable: check nodes and volumes", DESCRIBE_POD),
+        },
+        PodState::NoImage(reason) => PodCause {
+            text: format!("its node cannot pull the image ({reason})"),
+            next: installation.shell_step("correct the image or its pull secret", DESCRIBE_POD),
+        },
+        PodState::Waiting(reason) => PodCause {
+            text: match report.events.first() {
+                Some(event) => format!("its pod is not running ({reason}). Last event: {event}"),
+                None => format!("its pod is not running ({reason})"),
+            },
+            next: installation.shell_step("find out what it waits for", DESCRIBE_POD),
+        },
+    };
+    Some(cause)
+}
+
+fn advise_on_missing_pod(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
+    let installation = evidence.installation_of(m);
+    if installation.stateful_set.is_some() {
+        return installation.shell_step("check replicas and events", "{kubectl} describe statefulset {stateful_set}");
+    }
+    if installation.row().can_inspect_host {
+        return evidence.cause_advice(m);
+    }
+    installation.shell_step("find out what has deleted it", "{kubectl} get events")
+}
+
+fn exit_cause(evidence: &ClusterEvidence, m: &MemberView, report: &PodReport) -> Option<PodCause> {
     let exit = report.last_exit.as_ref()?;
     if exit.reason.raw() == "OOMKilled" {
-        let limit = report.memory_limit.as_ref().map(|limit| format!(" (limits.memory={limit} in its pod)"));
-        return Some((format!("etcd was OOM-killed{}", limit.unwrap_or_default()), more_memory_advice()));
+        let text = match &report.memory_limit {
+            Some(limit) => format!("etcd was OOM-killed (limits.memory={limit} in its pod)"),
+            None => "etcd was OOM-killed".to_owned(),
+        };
+        return Some(PodCause { text, next: more_memory_advice() });
     }
-    let log = report.log.as_ref();
-    if let Some(error) = log.and_then(|log| log.exit_error.as_ref()) {
-        return Some(from_log(evidence, m, report, "does not start", error));
+    if let Some(log) = &report.log {
+        if let Some(error) = &log.exit_error {
+            return Some(cause_from_log(evidence, m, report, "does not start", error));
+        }
+        // The liveness probe ends a member that cannot join.
+        if let Some(error) = &log.join_error {
+            return Some(cause_from_log(evidence, m, report, "cannot join", error));
+        }
     }
-    // The liveness probe ends a member that cannot join.
-    if let Some(error) = log.and_then(|log| log.join_error.as_ref()) {
-        return Some(from_log(evidence, m, report, "cannot join", error));
+    let mut next = NextStep::shell("read its log", log_command(evidence, m, report)).about_log();
+    if report.is_log_forbidden {
+        next = NextStep::from("ask for the RBAC permission to get pods/log").then(next);
     }
-    let read = NextStep::shell("read its log", log_command(evidence, m, report)).about_log();
-    let next = if report.is_log_forbidden {
-        read.after("ask for the RBAC permission to get pods/log")
-    } else {
-        read
-    };
-    Some((format!("its container has exited with {exit}"), next))
+    Some(PodCause { text: format!("its container has exited with {exit}"), next })
 }
 
 fn log_command(evidence: &ClusterEvidence, m: &MemberView, report: &PodReport) -> String {
@@ -84,48 +114,54 @@ fn log_command(evidence: &ClusterEvidence, m: &MemberView, report: &PodReport) -
     format!("{logs} -c {}{previous}", shell_quoted(&report.container))
 }
 
-fn from_log(
+/// `failure` is a text such as `cannot join`.
+fn cause_from_log(
     evidence: &ClusterEvidence,
     m: &MemberView,
     report: &PodReport,
-    state: &str,
+    failure: &str,
     error: &LogError,
-) -> (String, NextStep) {
-    let cause = error.known.map(|known| format!(": {}", known.row().text)).unwrap_or_default();
-    let next = match error.known {
-        // The files on the node show more than the log, and decide which repair loses nothing.
-        _ if evidence.can_host_tell_more(m) => {
-            evidence.installation().diagnose_advice(format!("the node {}", report.node))
-        }
-        Some(known) => advise(evidence, m, known),
-        None => NextStep::shell(
-            "etcdtop does not know this error: read its log",
-            log_command(evidence, m, report),
-        )
-        .about_log(),
+) -> PodCause {
+    let text = match error.known {
+        Some(cause) => format!("etcd {failure}: {}. Its log says: {}", cause.row().text, error.quote),
+        None => format!("etcd {failure}. Its log says: {}", error.quote),
     };
-    (format!("etcd {state}{cause}. Its log says: {}", error.quote), next)
+    // The files on the node show more than the log, and decide which repair loses nothing.
+    let next = if evidence.can_host_tell_more(m) {
+        evidence.installation().diagnose_advice(format!("the node {}", report.node))
+    } else if let Some(cause) = error.known {
+        advise_on_known_cause(evidence, m, cause)
+    } else {
+        let command = log_command(evidence, m, report);
+        NextStep::shell("etcdtop does not know this error: read its log", command).about_log()
+    };
+    PodCause { text, next }
 }
 
-fn advise(evidence: &ClusterEvidence, m: &MemberView, known: Cause) -> NextStep {
+fn advise_on_known_cause(evidence: &ClusterEvidence, m: &MemberView, cause: Cause) -> NextStep {
     let installation = evidence.installation_of(m);
-    if let Some(advice) = known.advice(&installation) {
-        advice
-    } else if !known.row().remedy.needs_new_data() || split::may_have_only_copy(evidence, m) {
-        "keep all volumes, and find out which members have your data".into()
-    } else if evidence.outage().is_some() {
-        installation
-            .new_cluster_step("if no majority can start", "the host with the newest data")
-            .after("keep all volumes")
-    } else if m.listed && m.state != MemberState::Unstarted {
-        advise_on_uncompared_member(evidence, m)
-    } else if let Some(manual) = installation.manual(Procedure::Replace) {
-        NextStep::from("if you still need it, let it join again").then(manual)
-    } else if evidence.has_member_in(MemberState::Unstarted) {
-        "follow the steps that etcdtop has printed when it added the member".into()
-    } else {
-        NextStep::offline("if you still need it, add it again", "member add --help")
+    if let Some(advice) = cause.advice(&installation) {
+        return advice;
     }
+    if !cause.row().remedy.needs_new_data() || split::may_have_only_copy(evidence, m) {
+        return "keep all volumes, and find out which members have your data".into();
+    }
+    // From here on, the member needs new data.
+    if evidence.outage().is_some() {
+        let new_cluster = installation.new_cluster_step("if no majority can start", "the host with the newest data");
+        return NextStep::from("keep all volumes").then(new_cluster);
+    }
+    let has_joined = m.listed && m.state != MemberState::Unstarted;
+    if has_joined {
+        return advise_on_uncompared_member(evidence, m);
+    }
+    if let Some(manual) = installation.manual(Procedure::Replace) {
+        return NextStep::from("if you still need it, let it join again").then(manual);
+    }
+    if evidence.has_member_in(MemberState::Unstarted) {
+        return "follow the steps that etcdtop has printed when it added the member".into();
+    }
+    NextStep::offline("if you still need it, add it again", "member add --help")
 }
 
 /// Returns the lines of evidence about the pod of a member.
@@ -135,9 +171,17 @@ pub fn evidence(evidence: &ClusterEvidence, m: &MemberView) -> Vec<String> {
     if !report.node.raw().is_empty() {
         lines.push(format!("node: {}, restarts: {}", report.node, report.restarts));
     }
-    lines.extend(report.last_exit.iter().map(|exit| format!("last exit: {exit}")));
-    lines.extend(report.events.iter().map(|event| format!("event: {event}")));
-    lines.extend(report.log.iter().map(|_| format!("log: {}", log_command(evidence, m, report))));
-    lines.extend(report.log_failure.iter().map(|reason| format!("the log is not readable: {reason}")));
+    if let Some(exit) = &report.last_exit {
+        lines.push(format!("last exit: {exit}"));
+    }
+    for event in &report.events {
+        lines.push(format!("event: {event}"));
+    }
+    if report.log.is_some() {
+        lines.push(format!("log: {}", log_command(evidence, m, report)));
+    }
+    if let Some(reason) = &report.log_failure {
+        lines.push(format!("the log is not readable: {reason}"));
+    }
     lines
 }

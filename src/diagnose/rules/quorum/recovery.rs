@@ -1,4 +1,19 @@
-//! The rule for a quorum that may not return.
+//! The rule for a quorum that may not return. Its finding leads to a new cluster, as the last resort.
+//!
+//! The finding is a note, because the other voters may come back. It is critical in two cases:
+//! - The quorum needs a voter that was never started.
+//! - Only learners respond, and the polls show no outage.
+//!
+//! With the files of a member on this host, `diagnose::repair` chooses the repair. This rule reports that choice:
+//! - a new cluster, if there is an outage or only learners respond;
+//! - the start of the other members, only in a critical case.
+//!
+//! Each alternative to the choice is one more note. Without the files, the rule reports only a lost quorum with a
+//! responding voter, or an outage in which only learners respond. Its steps then lead to the host of a member.
+//! There is no finding if some members already run as a second cluster with data.
+//!
+//! Example: m1 was the only voter, and m2 was added with a wrong peer URL. The finding is critical:
+//! "the quorum cannot return until m2 starts at exactly this URL".
 
 use super::missing_voters;
 use crate::advice::installation::Procedure;
@@ -8,6 +23,7 @@ use crate::diagnose::finding::{OutageRole, RuleId};
 use crate::diagnose::repair::{Repair, advise, alternatives, choose_repair, repair_evidence};
 use crate::diagnose::rules::data::split;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
+use crate::model::host::repair::RepairEvidence;
 use crate::model::{ClusterEvidence, ClusterView, MemberState, Outage, Part, Sentence, Severity, sentence};
 
 pub const RULES: &[Rule] = &[Rule {
@@ -22,80 +38,101 @@ pub const RULES: &[Rule] = &[Rule {
     ..Rule::DEFAULT
 }];
 
-const GONE: &str = "if the other voters are gone for good, the quorum cannot return";
-const NO_VOTERS: &str = "the quorum is lost: too few voters respond to the host of this learner";
+const VOTERS_MAY_BE_GONE: &str = "if the other voters are gone for good, the quorum cannot return";
+const LEARNER_WITHOUT_VOTERS: &str = "the quorum is lost: too few voters respond to the host of this learner";
 
 fn quorum_recovery(input: &Evidence<'_>, found: &mut FindingCollector) {
-    add_choices(input, found);
-    // If the other voters are only cut off, they are not gone for good.
-    for note in found.list.iter_mut().filter(|f| f.severity == Severity::Note) {
-        note.members = split::unhealthy(input.view);
-    }
-}
-
-fn add_choices(input: &Evidence<'_>, found: &mut FindingCollector) {
     let view = input.view;
     if split::is_left_behind(view) || split::has_second_cluster(view) {
         return;
     }
-    // A learner returns no member list and may report a dead leader, so only the evidence of its host shows
-    // the outage.
-    let is_hidden = view.outage().is_none() && has_only_learners(view);
-    let blocked = describe_unstarted_voters(view).or_else(|| is_hidden.then(|| NO_VOTERS.into()));
-    let severity = if blocked.is_some() { Severity::Critical } else { Severity::Note };
-    let Some(evidence) = repair_evidence(view) else {
-        if let Some(next) = advise_from_afar(view, blocked.is_some()) {
-            found.add(severity, None, blocked.unwrap_or_else(|| GONE.into()), next);
-        }
-        return;
-    };
-    let choice = choose_repair(&evidence);
-    let next = advise(&evidence, &choice);
-    let is_needed = match choice.repair {
-        Repair::NewCluster(_) => view.outage().is_some() || is_hidden,
-        Repair::StartOthers { .. } => blocked.is_some(),
+    match repair_evidence(view) {
+        Some(evidence) => report_with_files(view, &evidence, found),
+        None => report_without_files(view, found),
+    }
+    // If the other voters are only cut off, they are not gone for good.
+    for note in found.list.iter_mut().filter(|f| f.severity == Severity::Note) {
+        note.members = split::unhealthy(view);
+    }
+}
+
+fn report_with_files(view: &ClusterEvidence, evidence: &RepairEvidence, found: &mut FindingCollector) {
+    let choice = choose_repair(evidence);
+    let is_reported = match choice.repair {
+        Repair::NewCluster(_) => view.outage().is_some() || has_only_learners(view),
+        Repair::StartOthers { .. } => describe_critical_case(view).is_some(),
         _ => false,
     };
-    if is_needed {
-        let (line, next) = match (blocked, missing_voters::find(view).and_then(|missing| missing.unstarted)) {
-            (Some(line), Some(_)) => (line, next.after("continue only if the new voter cannot start")),
-            (None, Some(urls)) => (format!("if {urls} cannot start, the quorum cannot return").into(), next),
-            (line, None) => (line.unwrap_or_else(|| GONE.into()), next),
-        };
-        found.add(severity, None, line, next);
+    if is_reported {
+        report_choice(view, advise(evidence, &choice), found);
     }
-    for (number, alternative) in (1..).zip(alternatives(&evidence, &choice)) {
-        let f = found.add(Severity::Note, None, alternative.condition, alternative.next);
-        f.key.subject = Some(format!("alternative {number}"));
+    for (number, alternative) in (1..).zip(alternatives(evidence, &choice)) {
+        let finding = found.add(Severity::Note, None, alternative.condition, alternative.next);
+        finding.key.subject = Some(format!("alternative {number}"));
     }
+}
+
+fn report_choice(view: &ClusterEvidence, next: NextStep, found: &mut FindingCollector) {
+    let unstarted_urls = missing_voters::find(view).and_then(|missing| missing.unstarted_urls);
+    match (describe_critical_case(view), unstarted_urls) {
+        (Some(line), Some(_)) => {
+            let next = NextStep::from("continue only if the new voter cannot start").then(next);
+            found.add(Severity::Critical, None, line, next)
+        }
+        (Some(line), None) => found.add(Severity::Critical, None, line, next),
+        (None, Some(urls)) => {
+            found.add(Severity::Note, None, format!("if {urls} cannot start, the quorum cannot return"), next)
+        }
+        (None, None) => found.add(Severity::Note, None, VOTERS_MAY_BE_GONE, next),
+    };
+}
+
+fn report_without_files(view: &ClusterEvidence, found: &mut FindingCollector) {
+    let Some(outage) = view.outage() else { return };
+    if let Some(line) = describe_unstarted_voters(view) {
+        let next = advise_without_files(view, "if the URL is wrong", "the host of a member that has data");
+        found.add(Severity::Critical, None, line, next);
+    } else if has_only_learners(view) {
+        let next = advise_without_files(view, "if the voters are lost", "the host of the learner");
+        found.add(Severity::Note, None, VOTERS_MAY_BE_GONE, next);
+    } else if matches!(outage, Outage::QuorumLost { responding: 1.., .. }) {
+        let next = advise_without_files(view, "if the others are lost", "a host that is left");
+        found.add(Severity::Note, None, VOTERS_MAY_BE_GONE, next);
+    }
+}
+
+/// Only the host of a member can compare the copies of the data. `recover quorum` does that too.
+fn advise_without_files(view: &ClusterEvidence, condition: &str, host: &str) -> NextStep {
+    let installation = view.installation();
+    if !installation.row().can_inspect_host
+        && let Some(manual) = installation.manual(Procedure::RecoverQuorum)
+        && let Some(newest) = view.describe_newest_member()
+    {
+        return NextStep::from(newest).then(format!("{condition}, make a new cluster")).then(manual);
+    }
+    installation.new_cluster_step(condition, host)
+}
+
+fn describe_critical_case(view: &ClusterView) -> Option<Sentence> {
+    // A learner returns no member list and may report a dead leader, so only the files of its host show
+    // the outage.
+    if view.outage().is_none() && has_only_learners(view) {
+        return Some(LEARNER_WITHOUT_VOTERS.into());
+    }
+    describe_unstarted_voters(view)
 }
 
 fn has_only_learners(view: &ClusterView) -> bool {
     view.has_responses() && view.responding().all(|m| m.learner)
 }
 
-/// Returns `None` if the voters that were started are enough for a quorum.
+/// Returns `None` unless the quorum is lost, and the voters that were ever started are too few for it.
 fn describe_unstarted_voters(view: &ClusterView) -> Option<Sentence> {
     let Some(Outage::QuorumLost { quorum, voters, .. }) = view.outage() else { return None };
     let unstarted: Vec<_> = view.voters().filter(|m| m.state == MemberState::Unstarted).collect();
-    (voters - unstarted.len() < quorum).then(|| {
-        sentence!("the quorum cannot return until {} starts at exactly this URL", Part::members(unstarted))
-    })
-}
-
-/// Only the host of a member can compare the copies of the data. `recover quorum` does that too.
-fn advise_from_afar(evidence: &ClusterEvidence, has_wrong_url: bool) -> Option<NextStep> {
-    let (condition, place) = match evidence.outage()? {
-        _ if has_wrong_url => ("if the URL is wrong", "the host of a member that has data"),
-        _ if has_only_learners(evidence) => ("if the voters are lost", "the host of the learner"),
-        Outage::QuorumLost { responding: 1.., .. } => ("if the others are lost", "a host that is left"),
-        _ => return None,
-    };
-    let installation = evidence.installation();
-    match (installation.manual(Procedure::RecoverQuorum), evidence.describe_newest_member()) {
-        (Some(manual), Some(newest)) if !installation.row().can_inspect_host => {
-            Some(NextStep::from(newest).then(format!("{condition}, make a new cluster")).then(manual))
-        }
-        _ => Some(installation.new_cluster_step(condition, place)),
+    let started_count = voters - unstarted.len();
+    if started_count >= quorum {
+        return None;
     }
+    Some(sentence!("the quorum cannot return until {} starts at exactly this URL", Part::members(unstarted)))
 }

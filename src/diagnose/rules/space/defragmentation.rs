@@ -1,4 +1,12 @@
 //! Rules about the defragmentations of other tools.
+//!
+//! - A member that another client defragments now is a warning. Several voters share one finding.
+//!   It is critical if all voters are being defragmented.
+//! - Three or more long defragmentations of a member within an hour are a warning, if they still go on and reclaim
+//!   little. If the gain is unknown, they must be less than 5 min apart.
+//!
+//! Example: a job defragments m1 every minute, and each run blocks it for 5 s and reclaims 1 MiB. The third run gives
+//! the warning. It ends when the job has missed two runs.
 
 use std::time::Duration;
 
@@ -65,7 +73,9 @@ fn running(input: &Evidence<'_>, found: &mut FindingCollector) {
     for m in members.into_iter().filter(|m| m.id.is_none() || m.id != input.sources.defragmented_by_us) {
         let line = sentence!("{} does not respond: another client defragments it", m);
         let f = found.add(severity, m.id, line, "wait until the defragmentation ends");
-        f.extend_evidence(m.detail.as_ref().map(ToString::to_string));
+        if let Some(detail) = &m.detail {
+            f.add_evidence(detail);
+        }
     }
 }
 
@@ -80,13 +90,13 @@ fn repeated(input: &Evidence<'_>, found: &mut FindingCollector) {
             stalls.extend(series);
         }
     }
-    let Some(longest) = stalls.iter().map(|known| known.stall).max() else { return };
+    let Some(longest) = stalls.iter().map(|run| run.stall).max() else { return };
     let line = sentence!(
         "repeated defragmentations block clients for up to {}{}",
         latency(longest),
         Part::place(view, members.iter().copied())
     );
-    let find = match stalls.iter().find_map(|known| Some((known.client?, known.member))) {
+    let find = match stalls.iter().find_map(|run| Some((run.client?, run.member))) {
         Some((client, member)) if client.is_loopback() => {
             sentence!("find the job on the host of {}", view.named(member))
         }
@@ -97,7 +107,7 @@ fn repeated(input: &Evidence<'_>, found: &mut FindingCollector) {
     let f = found.add(Severity::Warning, None, line, next);
     f.members = members.into_iter().map(MemberKey::of).collect();
     for series in stalls.chunk_by(|a, b| a.member == b.member) {
-        let count = series.iter().map(|known| known.count).fold(0, u32::saturating_add);
+        let count = series.iter().map(|run| run.count).fold(0, u32::saturating_add);
         let gain = match series[0].reclaimed() {
             Some(size) => format!("the last one reclaimed {size}"),
             None => "the reclaimed space is unknown".into(),
@@ -110,16 +120,16 @@ fn repeated(input: &Evidence<'_>, found: &mut FindingCollector) {
 /// The result is `None` if they are few, have stopped, or may be useful.
 fn find_series(all: &[Defragmentation], id: MemberId, now: Timestamp) -> Option<Vec<&Defragmentation>> {
     let mut series = Vec::new();
-    for known in all.iter().rev().filter(|known| known.member == id && !known.is_planned) {
-        if known.is_running() || known.stall <= LONG_STALL || time_between(known.from, now) > RECENT {
+    for run in all.iter().rev().filter(|run| run.member == id && !run.is_planned) {
+        if run.is_running() || run.stall <= LONG_STALL || time_between(run.from, now) > RECENT {
             continue;
         }
-        series.push(known);
-        if is_useful(known) {
+        series.push(run);
+        if is_useful(run) {
             break;
         }
     }
-    let count = series.iter().map(|known| known.count).fold(0, u32::saturating_add);
+    let count = series.iter().map(|run| run.count).fold(0, u32::saturating_add);
     if count < MIN_REPEATS {
         return None;
     }
@@ -128,10 +138,14 @@ fn find_series(all: &[Defragmentation], id: MemberId, now: Timestamp) -> Option<
     if interval >= MIN_USEFUL_INTERVAL && newest.reclaimed().is_none() {
         return None;
     }
-    (time_between(newest.to, now) <= MIN_PAUSE.max(2 * interval)).then_some(series)
+    let has_stopped = time_between(newest.to, now) > MIN_PAUSE.max(2 * interval);
+    if has_stopped {
+        return None;
+    }
+    Some(series)
 }
 
-fn is_useful(known: &Defragmentation) -> bool {
-    let (Some(gain), Some(before)) = (known.reclaimed(), known.before) else { return false };
+fn is_useful(run: &Defragmentation) -> bool {
+    let (Some(gain), Some(before)) = (run.reclaimed(), run.before) else { return false };
     gain >= MIN_GAIN && gain.share_of(before) >= 0.1
 }

@@ -1,15 +1,19 @@
 //! The rule about the disk of a member on this host.
+//!
+//! A data disk or a WAL disk with less free space than four WAL segments (256 MB) is a warning. So is a data disk
+//! with too little space for a defragmentation. Less than one segment (64 MB) is critical.
+//!
+//! Example: a db has 1 GB in use, and its disk has 500 MB free. That is a warning. During an operation, or while the
+//! member does not respond, it is no finding.
 
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::{Hazard, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, has_unhealthy_member, involved_members};
-use crate::model::host::WAL_SEGMENT;
-use crate::model::host::local_etcd::LocalEtcd;
+use crate::model::host::{DataDisk, WAL_SEGMENT};
 use crate::model::log::Cause;
-use crate::model::member::DefragmentationSpace;
-use crate::model::{Bytes, Part, Severity, sentence};
+use crate::model::{Bytes, MemberView, Part, Severity, sentence};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::DiskNearlyFull,
@@ -29,34 +33,51 @@ const LOW_SPACE: Bytes = Bytes(4 * WAL_SEGMENT.0);
 fn disk_space(input: &Evidence<'_>, found: &mut FindingCollector) {
     for m in &input.view.members {
         let Some(disk) = input.view.data_disk(m) else { continue };
-        let local = input.view.local_etcd_of(m);
-        let of_restore = local.and_then(LocalEtcd::advise_on_restore_directory);
-        let next = of_restore.unwrap_or_else(|| {
-            NextStep::from("free space on that disk, or enlarge it")
-                .then("delete nothing in etcd's data directory")
-        });
-        if let Some(free) = disk.wal_free.filter(|free| *free < LOW_SPACE) {
-            let line = sentence!("the WAL disk of {} has only {} free", m, Part::VALUE);
-            let f = found.add(severity(free), m.id, line, next.clone());
-            f.past_statement = sentence!("the WAL disk of {} had only {} free", m, Part::VALUE);
-            f.measurement = Some(measure(free, LOW_SPACE));
-            f.key.subject = Some("WAL".into());
-        }
-        // During a defragmentation the member does not respond, and the copy already takes its space.
-        let is_settled = m.state.is_responding() && !input.history.is_in_maintenance();
-        let needed = m.space_to_defragment().filter(|needed| is_settled && disk.free < needed.total());
-        let space = match needed {
-            Some(needed) => sentence!("{} free, and a defragmentation needs {needed}", Part::VALUE),
-            None if disk.free < LOW_SPACE => sentence!("only {} free", Part::VALUE),
-            None => continue,
-        };
-        let f = found.add(severity(disk.free), m.id, sentence!("the disk of {} has {}", m, space), next);
-        f.past_statement = sentence!("the disk of {} had only {} free", m, Part::VALUE);
-        f.measurement = Some(measure(disk.free, needed.map_or(LOW_SPACE, DefragmentationSpace::total)));
-        f.cause = Some(Cause::DiskFull);
-        f.add_evidence(format!("{} of {} are free", disk.free, disk.size));
+        check_wal_disk(input, m, disk, found);
+        check_data_disk(input, m, disk, found);
     }
     found.join_common(input.view);
+}
+
+fn check_wal_disk(input: &Evidence<'_>, m: &MemberView, disk: &DataDisk, found: &mut FindingCollector) {
+    let Some(free) = disk.wal_free else { return };
+    if free >= LOW_SPACE {
+        return;
+    }
+    let line = sentence!("the WAL disk of {} has only {} free", m, Part::VALUE);
+    let finding = found.add(severity(free), m.id, line, advise(input, m));
+    finding.past_statement = sentence!("the WAL disk of {} had only {} free", m, Part::VALUE);
+    finding.measurement = Some(measure(free, LOW_SPACE));
+    finding.key.subject = Some("WAL".into());
+}
+
+fn check_data_disk(input: &Evidence<'_>, m: &MemberView, disk: &DataDisk, found: &mut FindingCollector) {
+    // During a defragmentation the member does not respond, and the copy already takes its space.
+    let is_settled = m.state.is_responding() && !input.history.is_in_maintenance();
+    let (space, limit) = match m.space_to_defragment() {
+        Some(needed) if is_settled && disk.free < needed.total() => {
+            (sentence!("{} free, and a defragmentation needs {needed}", Part::VALUE), needed.total())
+        }
+        _ => (sentence!("only {} free", Part::VALUE), LOW_SPACE),
+    };
+    if disk.free >= limit {
+        return;
+    }
+    let line = sentence!("the disk of {} has {}", m, space);
+    let finding = found.add(severity(disk.free), m.id, line, advise(input, m));
+    finding.past_statement = sentence!("the disk of {} had only {} free", m, Part::VALUE);
+    finding.measurement = Some(measure(disk.free, limit));
+    finding.cause = Some(Cause::DiskFull);
+    finding.add_evidence(format!("{} of {} are free", disk.free, disk.size));
+}
+
+fn advise(input: &Evidence<'_>, m: &MemberView) -> NextStep {
+    if let Some(etcd) = input.view.local_etcd_of(m)
+        && let Some(next) = etcd.advise_on_restore_directory()
+    {
+        return next;
+    }
+    NextStep::from("free space on that disk, or enlarge it").then("delete nothing in etcd's data directory")
 }
 
 fn measure(free: Bytes, warning_limit: Bytes) -> Measurement {

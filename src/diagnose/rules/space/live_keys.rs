@@ -1,4 +1,9 @@
-//! Finds out whether live keys fill a db, and which ones.
+//! Finds out whether live keys fill a db, and which ones. The best source that exists decides alone:
+//! 1. The measured sizes of the keys, at the current revision: live keys are at least 80% of all bytes.
+//! 2. An estimate of these sizes: it is at least 50% of the bytes in use, or 30% if 3 agrees.
+//! 3. The counts in the metrics: there are fewer old revisions than a quarter of the keys.
+//!
+//! Example: a db has 100,000 keys and 10,000 old revisions, and no size is known. Live keys "seem to fill it" (3).
 
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
@@ -20,14 +25,18 @@ pub fn recover() -> NextStep {
 /// Returns `None` if a compaction may free enough of `in_use`.
 pub fn find(input: &Evidence<'_>, in_use: Bytes) -> Option<LiveKeys> {
     // After a later write, the keys may be gone.
-    let sizes = input.current_sizes().filter(|sizes| Some(sizes.revision) >= input.view.revision);
-    // If the keys would not fit into the db, the values that were read are not typical.
-    let estimate = input.sources.size_estimate.filter(|estimate| estimate.total().share_of(in_use) < 2.0);
-    match (sizes, estimate) {
-        (Some(sizes), _) => from_sizes(input, sizes),
-        (None, Some(estimate)) => from_estimate(input, estimate, in_use),
-        (None, None) => from_counts(input, in_use),
+    if let Some(sizes) = input.current_sizes()
+        && Some(sizes.revision) >= input.view.revision
+    {
+        return from_sizes(input, sizes);
     }
+    // If the keys would not fit into the db, the values that were read are not typical.
+    if let Some(estimate) = input.sources.size_estimate
+        && estimate.total().share_of(in_use) < 2.0
+    {
+        return from_estimate(input, estimate, in_use);
+    }
+    from_counts(input, in_use)
 }
 
 fn from_estimate(input: &Evidence<'_>, estimate: &SizeEstimate, in_use: Bytes) -> Option<LiveKeys> {
@@ -63,7 +72,7 @@ fn from_sizes(input: &Evidence<'_>, sizes: &KeySizes) -> Option<LiveKeys> {
     let first = input.view.quota_advice("delete keys that you do not need, or raise the quota");
     Some(LiveKeys {
         cause: format!("live keys fill the db{}", largest.unwrap_or_default()),
-        next: recover().after(first),
+        next: first.then(recover()),
     })
 }
 
@@ -74,7 +83,7 @@ pub fn count_if_most(input: &Evidence<'_>) -> Option<u64> {
     let (kept, compact_revision) = input.kept_revisions()?;
     // Before the first compaction, the kept revisions include the one that has created each key.
     let old = if compact_revision == Revision(0) { kept.saturating_sub(keys + 1) } else { kept };
-    (old < keys / 4).then_some(keys)
+    if old < keys / 4 { Some(keys) } else { None }
 }
 
 fn from_counts(input: &Evidence<'_>, in_use: Bytes) -> Option<LiveKeys> {

@@ -1,4 +1,9 @@
 //! Compares what the auto-compaction keeps with what the quota holds.
+//!
+//! A retention is too long if old revisions fill the db, and a shorter value would help. The suggested value keeps
+//! about a quarter of the quota: a power of ten for a count, and 1 to 60 min for a period.
+//!
+//! Example: a retention of 1 h has filled the whole quota. The suggestion is `15m`.
 
 use crate::advice::next_step::Action;
 use crate::diagnose::evidence::Evidence;
@@ -31,32 +36,47 @@ pub fn has_api_server(input: &Evidence<'_>) -> bool {
 
 /// Returns the retention of a member on this host, unless an API server compacts long before it.
 pub fn configured(input: &Evidence<'_>) -> Option<Retention> {
-    let mut flags = input.view.members.iter().filter_map(|m| input.view.known_host(m)?.flags.as_ref().ok());
-    if has_api_server(input) { None } else { flags.find_map(StorageFlags::retention) }
+    if has_api_server(input) {
+        return None;
+    }
+    let hosts = input.view.members.iter().filter_map(|m| input.view.known_host(m));
+    hosts.filter_map(|host| host.flags.as_ref().ok()).find_map(StorageFlags::retention)
 }
 
 /// Returns the share of the quota that is in use, if most revisions in the db are old ones.
 pub fn share_of_old_revisions(input: &Evidence<'_>) -> Option<f64> {
     let (kept, _) = input.kept_revisions()?;
     let keys = input.fresh_metrics().filter_map(|sample| sample.keys).max()?;
+    if kept / 2 <= keys {
+        return None;
+    }
     let shares = input.view.responding().filter_map(|m| Some(m.in_use()?.share_of(m.quota().bytes()?)));
-    if kept / 2 > keys { shares.max_by(f64::total_cmp) } else { None }
+    shares.max_by(f64::total_cmp)
 }
 
 /// Returns a shorter value for the flag. `None` if the writes between two compactions are too much already.
 #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
 fn suggest(input: &Evidence<'_>, retention: Retention, kept: u64, share: f64) -> Option<String> {
-    let part = (GOOD_SHARE / share).min(1.0);
+    let part_to_keep = (GOOD_SHARE / share).min(1.0);
     match retention {
         Retention::Revisions(count) => {
-            let round = 10_u64.pow(((kept as f64 * part) as u64).checked_ilog10()?);
-            (count > kept / 2).then(|| round.to_string())
+            if count <= kept / 2 {
+                return None;
+            }
+            let fitting_count = (kept as f64 * part_to_keep) as u64;
+            Some(10_u64.pow(fitting_count.checked_ilog10()?).to_string())
         }
         Retention::Period(time) => {
             let started_at = input.fresh_metrics().filter_map(|sample| sample.started_at).min();
-            let filled_in = started_at.map_or(time, |at| time_between(at, input.view.at).min(time));
-            let minutes = (filled_in.mul_f64(part).as_secs() / 60).clamp(1, 60);
-            (minutes * 60 < time.as_secs()).then(|| format!("{minutes}m"))
+            let time_to_fill = match started_at {
+                Some(at) => time_between(at, input.view.at).min(time),
+                None => time,
+            };
+            let minutes = (time_to_fill.mul_f64(part_to_keep).as_secs() / 60).clamp(1, 60);
+            if minutes * 60 >= time.as_secs() {
+                return None;
+            }
+            Some(format!("{minutes}m"))
         }
     }
 }
@@ -85,7 +105,10 @@ pub fn full_share(input: &Evidence<'_>) -> f64 {
 }
 
 pub fn compaction(input: &Evidence<'_>) -> Action {
-    let count =
-        input.kept_revisions().map(|(kept, _)| kept).or_else(|| u64::try_from(input.view.revision?.0).ok());
+    let count = match input.kept_revisions() {
+        Some((kept, _)) => Some(kept),
+        // Without metrics, the cluster counts as never compacted.
+        None => input.view.revision.and_then(|current| u64::try_from(current.0).ok()),
+    };
     Action::Compact(revisions_to_keep(count.unwrap_or(u64::MAX)))
 }

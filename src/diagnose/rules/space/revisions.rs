@@ -1,4 +1,16 @@
 //! The rule about old revisions that nothing compacts.
+//!
+//! It applies if more than 100,000 revisions are kept, or old revisions fill the db. There is no finding if:
+//! - a compaction ran in the last 75 min, because many revisions are then normal;
+//! - the configured retention explains them;
+//! - NOSPACE is raised, and most revisions have created a key, so a compaction frees little.
+//!
+//! More than 100,000 revisions are a warning when nothing was compacted for 75 min, or for 25 h if all members have
+//! restarted since the last compaction. Everything else is a note.
+//! A member of this host also gets a note if both its settings and those of the API server turn compaction off.
+//!
+//! Example: 500,000 revisions are kept, and the last compaction was 3 h ago. That is a warning.
+//! With `--auto-compaction-retention=24h` there is no finding.
 
 use std::time::Duration;
 
@@ -21,7 +33,7 @@ pub const RULES: &[Rule] = &[Rule {
         --auto-compaction-retention. After a start, the first compaction comes after the retention time.",
     past: Past::Sentence("old revisions were not compacted"),
     pane: Pane::Sizes(SizeThreshold::None),
-    find: pile_up,
+    find: old_revisions,
     settings: &["auto-compaction-mode", "auto-compaction-retention"],
     // Without its steps, NOSPACE would return after the recovery.
     keeps_steps: true,
@@ -37,29 +49,28 @@ const MAX_COMPACTION_AGE: Duration = Duration::from_secs(75 * 60);
 /// After a start, etcd waits for the whole retention time before its first compaction. A day is common.
 const MAX_FIRST_COMPACTION_AGE: Duration = Duration::from_secs(25 * 3_600);
 
-fn pile_up(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn old_revisions(input: &Evidence<'_>, found: &mut FindingCollector) {
     compaction_off(input, found);
-    let is_full =
-        retention::share_of_old_revisions(input).is_some_and(|share| share >= retention::full_share(input));
-    let Some((kept, compact_revision)) =
-        input.kept_revisions().filter(|(kept, _)| is_full || *kept > MAX_KEPT)
-    else {
-        return;
-    };
-    // With regular compactions and many writes, many kept revisions are normal.
-    let Some(quiet) = time_without_compaction(input, compact_revision) else { return };
-    let max_age = max_compaction_age(input, compact_revision);
-    let is_as_configured = retention::configured(input).is_some_and(|retention| match retention {
-        Retention::Period(time) => quiet < time.saturating_add(MAX_COMPACTION_AGE),
-        // etcd never reaches a count that was meant as a duration.
-        Retention::Revisions(count) => kept / 2 < count && (is_full || count < 1_000_000_000),
-    });
-    // A compaction frees nothing if each revision has created a key.
-    if is_as_configured || live_keys::count_if_most(input).is_some() && input.view.has_no_space() {
+    pile_up(input, found);
+}
+
+fn pile_up(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let Some((kept, compact_revision)) = input.kept_revisions() else { return };
+    let are_many = kept > MAX_KEPT;
+    let is_full = is_full_of_old_revisions(input);
+    if !are_many && !is_full {
         return;
     }
-    let (severity, words) = if quiet >= max_age && kept > MAX_KEPT {
-        (Severity::Warning, format!(", nothing compacted for {}", age(quiet)))
+    let Some(uncompacted_for) = time_without_compaction(input, compact_revision) else { return };
+    if is_as_configured(input, kept, uncompacted_for) {
+        return;
+    }
+    if input.view.has_no_space() && live_keys::count_if_most(input).is_some() {
+        return;
+    }
+    let max_age = max_compaction_age(input, compact_revision);
+    let (severity, words) = if are_many && uncompacted_for >= max_age {
+        (Severity::Warning, format!(", nothing compacted for {}", age(uncompacted_for)))
     } else if is_full {
         (Severity::Note, ", and they probably fill the db".to_owned())
     } else {
@@ -67,9 +78,10 @@ fn pile_up(input: &Evidence<'_>, found: &mut FindingCollector) {
     };
     let line = sentence!("{} revisions are kept{words}", Part::VALUE);
     let next =
-        NextStep::with_action("compact", retention::compaction(input)).after(advise_on_compactions(input));
+        advise_on_compactions(input).then(NextStep::with_action("compact", retention::compaction(input)));
     let f = found.add(severity, None, line, next);
-    f.measurement = Some(Measurement::from_count(kept, (kept > MAX_KEPT).then_some(MAX_KEPT), Unit::Number));
+    let limit = if are_many { Some(MAX_KEPT) } else { None };
+    f.measurement = Some(Measurement::from_count(kept, limit, Unit::Number));
     f.past_statement = sentence!("up to {} revisions were kept", Part::VALUE);
 
     f.add_evidence(format!("compact revision {}", compact_revision.0));
@@ -79,6 +91,21 @@ fn pile_up(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
     let warns_after = age(max_age);
     f.add_evidence(format!("note above 100,000, warning when nothing was compacted for {warns_after}"));
+}
+
+fn is_full_of_old_revisions(input: &Evidence<'_>) -> bool {
+    retention::share_of_old_revisions(input).is_some_and(|share| share >= retention::full_share(input))
+}
+
+/// Returns whether the auto-compaction is meant to keep these revisions.
+fn is_as_configured(input: &Evidence<'_>, kept: u64, uncompacted_for: Duration) -> bool {
+    match retention::configured(input) {
+        None => false,
+        Some(Retention::Period(time)) => uncompacted_for < time.saturating_add(MAX_COMPACTION_AGE),
+        // etcd never reaches a count that was meant as a duration. In a full db, `retention.rs` reports it.
+        Some(Retention::Revisions(count)) if count >= 1_000_000_000 && !is_full_of_old_revisions(input) => false,
+        Some(Retention::Revisions(count)) => kept / 2 < count,
+    }
 }
 
 fn advise_on_compactions(input: &Evidence<'_>) -> NextStep {
@@ -104,36 +131,45 @@ fn max_compaction_age(input: &Evidence<'_>, compact_revision: Revision) -> Durat
     if has_restarted { MAX_FIRST_COMPACTION_AGE } else { MAX_COMPACTION_AGE }
 }
 
-/// The time since the last compaction that a member reports. Without one: how long the compact revision has
-/// not changed, or the uptime of a member that has compacted nothing. The longest known time counts, because
-/// a restarted member knows only its own uptime. `None` after a compaction within [`MAX_COMPACTION_AGE`].
+/// Returns `None` after a compaction within [`MAX_COMPACTION_AGE`].
+///
+/// Each member has up to three sources for this time. The longest counts, because a restarted member knows
+/// only its own uptime.
 fn time_without_compaction(input: &Evidence<'_>, compact_revision: Revision) -> Option<Duration> {
-    let mut was_compacted = false;
     let mut longest = Duration::ZERO;
     for m in &input.view.members {
-        let (Some(metrics), Some(scraped)) = (input.fresh(m), m.metrics_at) else { continue };
-        if let Some(at) = metrics.compacted_at {
-            was_compacted |= time_between(at, scraped) < MAX_COMPACTION_AGE;
-            longest = longest.max(time_between(at, scraped));
+        let Some(metrics) = input.fresh(m) else { continue };
+        let Some(scraped_at) = m.metrics_at else { continue };
+
+        // The member reports the time of its last compaction.
+        if let Some(compacted_at) = metrics.compacted_at {
+            let time = time_between(compacted_at, scraped_at);
+            if time < MAX_COMPACTION_AGE {
+                return None;
+            }
+            longest = longest.max(time);
         }
-        let periods = m.id.map_or(&[][..], |id| input.history.periods(id, names::COMPACT_REVISION));
-        if let Some(last) = periods.last()
+        // The history shows when its compact revision has changed.
+        if let Some(id) = m.id
             && metrics.compact_revision == Some(compact_revision)
+            && let periods @ [.., newest] = input.history.periods(id, names::COMPACT_REVISION)
         {
             // The compaction was between these two periods, which can be days apart.
-            let before = periods.iter().rfind(|period| period.min < last.last);
-            let reached = periods.iter().find(|period| period.min >= last.last).unwrap_or(last);
-            longest = longest.max(time_between(reached.from, scraped));
-            was_compacted |=
-                before.is_some_and(|period| time_between(period.to, scraped) < MAX_COMPACTION_AGE);
+            let last_before = periods.iter().rfind(|period| period.min < newest.last);
+            let first_after = periods.iter().find(|period| period.min >= newest.last).unwrap_or(newest);
+            if last_before.is_some_and(|period| time_between(period.to, scraped_at) < MAX_COMPACTION_AGE) {
+                return None;
+            }
+            longest = longest.max(time_between(first_after.from, scraped_at));
         }
+        // It has compacted nothing since its start.
         if metrics.compactions == Some(0)
-            && let Some(started) = metrics.started_at
+            && let Some(started_at) = metrics.started_at
         {
-            longest = longest.max(time_between(started, scraped));
+            longest = longest.max(time_between(started_at, scraped_at));
         }
     }
-    (!was_compacted).then_some(longest)
+    Some(longest)
 }
 
 fn compaction_off(input: &Evidence<'_>, found: &mut FindingCollector) {

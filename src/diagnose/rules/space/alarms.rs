@@ -1,0 +1,214 @@
+//! Rules about the alarms of etcd. Each alarm is critical, and the rule chooses its steps.
+//!
+//! **CORRUPT** is disarmed only after a hash check that is less than a minute old, is at the current revision, and
+//! has found the same data on every member. If a check has found different data, its steps come first.
+//! Otherwise the step is a hash check.
+//!
+//! **NOSPACE** while a db takes at least 90% of its quota. The first case that applies:
+//! 1. Live keys, or a long retention, fill at least half of the quota, and a larger quota of another member would
+//!    not help. The finding names that cause, and its steps also keep the alarm from returning.
+//! 2. Only the user can free space, for example with a larger quota: do that, then disarm.
+//! 3. Compact, defragment and disarm.
+//!
+//! **NOSPACE** while no db is known to be that full:
+//! 1. A member that has raised the alarm is down: start and defragment it first.
+//! 2. Every db is known to be below its quota: only disarm.
+//! 3. Compact, defragment and disarm.
+//!
+//! Example: m3 has raised NOSPACE and is down, and m1 and m2 were defragmented. The step is to start and defragment
+//! m3, because it would raise the alarm again.
+
+use std::time::Duration;
+
+use super::live_keys;
+use super::quota::{
+    QUOTA_SETTINGS, QuotaUse, advise_on_space, describe_free_pages, describe_sizes, full_db, is_write_load,
+};
+use super::retention::{self, FULL_IN_USE, LongRetention, MOSTLY_IN_USE};
+use crate::advice::next_step::{Action, NextStep};
+use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::SizeThreshold::PercentOfQuota;
+use crate::diagnose::finding::{Finding, FindingKind, Layer, Pane, RuleId};
+use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
+use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
+use crate::model::log::Cause;
+use crate::model::units::time_between;
+use crate::model::{Alarm, AlarmKind, ClusterView, MemberGroup, Part, Sentence, Severity, sentence};
+
+const MAX_HASH_AGE: Duration = Duration::from_secs(60);
+
+const ALARM: Rule = Rule {
+    layer: Some(Layer::Requests),
+    // It ends also while the member that has raised it is down.
+    is_hidden: |_, _| false,
+    has_own_event: true,
+    ..Rule::DEFAULT
+};
+
+pub const RULES: &[Rule] = &[
+    Rule {
+        id: RuleId::AlarmCorrupt,
+        meaning: "Members have different data at the same revision. etcd refuses writes until the alarm is \
+            disarmed, which does not repair the data. A hash check shows which members differ, but not \
+            which are right.",
+        past: Past::Sentence("CORRUPT was raised"),
+        pane: Pane::MemberDetails,
+        find: corrupt,
+        kind: FindingKind::Alarm(AlarmKind::Corrupt),
+        ..ALARM
+    },
+    Rule {
+        id: RuleId::AlarmNospace,
+        meaning: "The db size of a member is above its quota. Every member refuses puts until the alarm is \
+            disarmed. If the db is still above the quota, the alarm returns. On Kubernetes the API server \
+            can neither delete pods nor compact meanwhile, because both write a key first. So compact by \
+            hand.",
+        past: Past::Sentence("NOSPACE was raised"),
+        pane: Pane::Sizes(PercentOfQuota(100)),
+        find: no_space,
+        settings: QUOTA_SETTINGS,
+        kind: FindingKind::Alarm(AlarmKind::NoSpace),
+        explains: no_space_explains,
+        ..ALARM
+    },
+];
+
+fn no_space_explains(_: &Finding, effect: &Finding, _: &ClusterView) -> bool {
+    matches!(effect.key.rule, RuleId::QuotaSoon | RuleId::Fragmented | RuleId::RevisionsPileUp)
+        || is_write_load(effect)
+}
+
+/// Returns `None` if the alarm is not raised.
+fn name_raisers(view: &ClusterView, kind: AlarmKind) -> Option<Sentence> {
+    if is_of_whole_cluster(view, kind) {
+        return Some(view.alarm_members(kind));
+    }
+    let group = MemberGroup::new(view, view.alarm_member_ids(kind).map(|id| view.named(id)));
+    if group.members.is_empty() {
+        return None;
+    }
+    Some(Part::Members(group).into())
+}
+
+fn is_of_whole_cluster(view: &ClusterView, kind: AlarmKind) -> bool {
+    view.alarm_member_ids(kind).any(|id| id == Alarm::WHOLE_CLUSTER)
+}
+
+fn corrupt(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let Some(raisers) = name_raisers(input.view, AlarmKind::Corrupt) else { return };
+    let line = sentence!("CORRUPT raised by {}: writes fail", &raisers);
+    let finding = found.add(Severity::Critical, None, line, advise_on_corruption(input));
+    finding.cause = Some(Cause::Corruption);
+    finding.past_statement = sentence!("CORRUPT was raised by {}", raisers);
+    if is_of_whole_cluster(input.view, AlarmKind::Corrupt) {
+        finding.add_evidence("etcd names no member: the data differs, and no majority shows which member is wrong");
+    }
+}
+
+fn advise_on_corruption(input: &Evidence<'_>) -> NextStep {
+    if let Some(check) = input.sources.hashes {
+        if proves_same_data(input, check) {
+            let text = "disarm the alarm: the hash check found the same data on all members";
+            return NextStep::with_action(text, Action::Disarm);
+        }
+        if check.severity() == Severity::Critical {
+            return NextStep::from("follow the steps for the different data")
+                .then(NextStep::with_action("compare the data again", Action::HashCheck));
+        }
+    }
+    NextStep::with_action("find the member with different data", Action::HashCheck)
+}
+
+/// The dashboard keeps an old hash check. A check also skips learners, and members that do not respond.
+fn proves_same_data(input: &Evidence<'_>, check: &HashCheck) -> bool {
+    let HashCheckResult::Same { members, .. } = check.agreement() else { return false };
+    members == input.view.member_count()
+        && Some(check.revision) >= input.view.revision
+        && time_between(check.at, input.view.at) < MAX_HASH_AGE
+}
+
+/// What NOSPACE does and why, and the steps that end it.
+struct NoSpaceAdvice {
+    effect: Sentence,
+    next: NextStep,
+}
+
+const PUTS_FAIL: &str = "puts fail on every member";
+
+fn no_space(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let view = input.view;
+    let Some(raisers) = name_raisers(view, AlarmKind::NoSpace) else { return };
+    let NoSpaceAdvice { effect, next } = match full_db(view) {
+        Some(db) => advise_on_full_db(input, &db),
+        None => NoSpaceAdvice { effect: PUTS_FAIL.into(), next: advise_without_full_db(view) },
+    };
+    let line = sentence!("NOSPACE raised by {}: {}", &raisers, effect);
+    let finding = found.add(Severity::Critical, None, line, next);
+    finding.cause = Some(Cause::QuotaFull);
+    finding.past_statement = sentence!("NOSPACE was raised by {}", raisers);
+    for m in view.responding() {
+        if let Some(size) = m.db_size() {
+            finding.add_evidence(describe_sizes(m, size));
+        }
+    }
+}
+
+fn advise_on_full_db(input: &Evidence<'_>, db: &QuotaUse<'_>) -> NoSpaceAdvice {
+    if let Some(advice) = advise_on_too_much_data(input, db) {
+        return advice;
+    }
+    let free_pages = describe_free_pages(input);
+    let free_space = advise_on_space(input, db);
+    let can_only_user_free_space = free_space.action().is_none();
+    let next = if can_only_user_free_space {
+        free_space.then("disarm the alarm")
+    } else if free_pages.is_some() {
+        NextStep::with_action("compact if needed, defragment, then disarm the alarm", Action::Recover)
+    } else {
+        recover_step()
+    };
+    let effect = match free_pages {
+        Some(cause) => sentence!("puts fail; {}", cause),
+        None => PUTS_FAIL.into(),
+    };
+    NoSpaceAdvice { effect, next }
+}
+
+/// Returns `None` unless live keys or a long retention fill the db. Then a recovery alone does not help for long.
+fn advise_on_too_much_data(input: &Evidence<'_>, db: &QuotaUse<'_>) -> Option<NoSpaceAdvice> {
+    let in_use = db.member.in_use()?;
+    let share_in_use = in_use.share_of(db.quota);
+    if share_in_use < MOSTLY_IN_USE || input.view.advise_larger_quota(db.size).is_some() {
+        return None;
+    }
+    if let Some(keys) = live_keys::find(input, in_use) {
+        let next = if share_in_use < FULL_IN_USE {
+            live_keys::recover().then("then delete keys or raise the quota")
+        } else {
+            keys.next
+        };
+        return Some(NoSpaceAdvice { effect: sentence!("puts fail; {}", keys.cause), next });
+    }
+    let LongRetention { cause, remedy } = retention::find(input)?;
+    Some(NoSpaceAdvice {
+        effect: sentence!("puts fail; {cause}, which is too much"),
+        next: live_keys::recover().then(format!("then {remedy}")),
+    })
+}
+
+fn advise_without_full_db(view: &ClusterView) -> NextStep {
+    let raisers = view.alarm_raisers(AlarmKind::NoSpace);
+    let down = Part::members(raisers.filter(|m| m.state.has_problem() && !m.state.is_responding()));
+    // Its db may still be above the quota. Then it raises the alarm again.
+    if !down.is_empty() {
+        return sentence!("start and defragment {} first, then disarm the alarm", down).into();
+    }
+    if view.is_below_quota_again() {
+        return NextStep::with_action("disarm the alarm: the db is below the quota again", Action::Disarm);
+    }
+    recover_step()
+}
+
+fn recover_step() -> NextStep {
+    NextStep::with_action("compact, defragment each member, then disarm the alarm", Action::Recover)
+}
