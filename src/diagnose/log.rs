@@ -1,4 +1,16 @@
 //! The log of a member as evidence: which lines still count, and how much.
+//!
+//! A line counts if it is from the last 15 min, unless one of these is true:
+//! - The state now contradicts it, for example because its peer is back or was removed.
+//! - A later event has solved it, such as a restart or a new leader.
+//! - It was expected: the member was stopping, or was in a defragmentation or an operation.
+//!
+//! The lines of one cause get the severity of its row in `etcd-causes.toml` if they are frequent and lasting, or show a
+//! stall of the disk. For a healthy member, that is at most a warning. Fewer lines are a note or nothing.
+//! Slow requests and late heartbeats need repeated delays of a second. `JudgedLog::severity` has all cases.
+//!
+//! Example: a healthy member has logged one fsync of 4 s, 5 min ago. That is a stall, and so a warning. A restart since
+//! then does not solve it, but the same line from a defragmentation does not count.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -25,6 +37,8 @@ const MAX_REPEAT_INTERVAL: Duration = Duration::from_secs(15);
 /// Lines of a running member within less time are a hiccup.
 const MIN_SPAN: Duration = Duration::from_secs(20);
 const MIN_PERIODS: usize = 3;
+/// Late heartbeats in this many periods count, even if each delay is short.
+const MIN_CONSTANT_PERIODS: usize = 30;
 /// etcd's default election timeout. etcd already logs delays of 100 ms, which most clusters have.
 const HARMFUL_DELAY: Duration = Duration::from_secs(1);
 /// Within [`HARMFUL_SPAN`]. One large read in each minute is not enough.
@@ -86,7 +100,10 @@ impl<'a> JudgedLog<'a> {
 
     pub fn installation(&self) -> Installation {
         let view = self.input.view;
-        self.member.map_or_else(|| view.installation(), |m| view.installation_of(m))
+        match self.member {
+            Some(m) => view.installation_of(m),
+            None => view.installation(),
+        }
     }
 
     /// A log alone never leads to a repair that replaces data.
@@ -151,9 +168,7 @@ impl<'a> JudgedLog<'a> {
         if worst.cause == Cause::SlowRequests
             && let Some(key) = &worst.group.key
         {
-            return Some(
-                key.to_string().split_inclusive('/').take(3).flat_map(str::chars).take(24).collect(),
-            );
+            return Some(key_range(&key.to_string()));
         }
         worst.group.client.map(|client| client.to_string())
     }
@@ -161,9 +176,8 @@ impl<'a> JudgedLog<'a> {
     /// Returns the groups with lines that count, the commonest first.
     /// Other rules explain a member that has exited.
     pub fn recent_groups(&self) -> Vec<RecentGroup<'a>> {
-        if self.report.exit_error.is_some() && !self.is_healthy()
-            || self.member.is_some_and(|m| m.state == MemberState::Refused)
-        {
+        let has_exited = self.report.exit_error.is_some() && !self.is_healthy();
+        if has_exited || self.member.is_some_and(|m| m.state == MemberState::Refused) {
             return Vec::new();
         }
         let groups = self.report.warnings.iter().filter_map(|group| self.recent_part(group));
@@ -175,27 +189,26 @@ impl<'a> JudgedLog<'a> {
             Cause::ClusterIdMismatch if self.has_leader() => Cause::ForeignPeer,
             cause => cause,
         };
-        if !group.total.last_at.is_none_or(|at| self.is_recent(at)) || self.has_ended(cause, group) {
+        let is_old = group.total.last_at.is_some_and(|at| !self.is_recent(at));
+        if is_old || self.has_ended(cause, group) {
             return None;
         }
         let solved_at = self.solved_at(cause, group);
-        let mut periods = group
-            .periods
-            .iter()
-            .filter(|period| {
-                period
-                    .last_at
-                    .is_none_or(|at| self.is_recent(at) && Some(at) > solved_at && !self.is_expected_at(at))
-            })
-            .copied()
-            .collect_vec();
+        let mut periods = group.periods.iter().copied().filter(|period| self.counts(period, solved_at)).collect_vec();
         if is_repeated(cause) && self.member.is_some() {
-            periods = periods
-                .chunk_by(|a, b| (*a + *b).span() <= a.span() + b.span() + MAX_REPEAT_INTERVAL)
-                .next_back()?
-                .to_vec();
+            // The lines before a pause are about a problem that has ended.
+            periods = periods.chunk_by(follow_without_pause).next_back()?.to_vec();
         }
-        (!periods.is_empty()).then_some(RecentGroup { group, cause, periods })
+        if periods.is_empty() {
+            return None;
+        }
+        Some(RecentGroup { group, cause, periods })
+    }
+
+    fn counts(&self, period: &Tally, solved_at: Option<Timestamp>) -> bool {
+        let Some(at) = period.last_at else { return true };
+        let is_solved = solved_at.is_some_and(|solved_at| solved_at >= at);
+        self.is_recent(at) && !is_solved && !self.is_expected_at(at)
     }
 
     fn is_recent(&self, at: Timestamp) -> bool {
@@ -203,36 +216,42 @@ impl<'a> JudgedLog<'a> {
     }
 
     fn has_leader(&self) -> bool {
-        self.member.map_or(self.report.has_leader == Some(true), |m| m.state.is_healthy())
+        match self.member {
+            Some(m) => m.state.is_healthy(),
+            None => self.report.has_leader == Some(true),
+        }
     }
 
     /// Returns whether the state now contradicts the lines.
     fn has_ended(&self, cause: Cause, group: &WarningGroup) -> bool {
         let view = self.input.view;
-        // Users cut lines out of a log.
-        let max_silence = if self.member.is_some() { MAX_REPEAT_INTERVAL } else { 4 * MAX_REPEAT_INTERVAL };
-        let is_silent = group.total.last_at.is_some_and(|at| time_between(at, self.read_at) > max_silence);
-        match cause {
-            Cause::NoLeader if self.has_leader() => true,
-            Cause::QuotaFull => view.has_responses() && !view.has_no_space(),
-            _ if is_lost_peer(cause)
-                && view.member_count() > 0
-                && group.peer.is_some_and(|id| view.member(id).is_none()) =>
-            {
-                true
-            }
-            _ => {
-                is_repeated(cause)
-                    && (is_silent
-                        || group
-                            .peer
-                            .into_iter()
-                            .chain(self.member.and_then(|m| m.id))
-                            .any(|id| self.is_back(id)))
-            }
+        if cause == Cause::NoLeader && self.has_leader() {
+            return true;
         }
+        if cause == Cause::QuotaFull {
+            return view.has_responses() && !view.has_no_space();
+        }
+        let is_peer_removed = view.member_count() > 0 && group.peer.is_some_and(|id| view.member(id).is_none());
+        if is_lost_peer(cause) && is_peer_removed {
+            return true;
+        }
+        if !is_repeated(cause) {
+            return false;
+        }
+        let own_id = self.member.and_then(|m| m.id);
+        self.has_stopped(group)
+            || group.peer.is_some_and(|id| self.is_back(id))
+            || own_id.is_some_and(|id| self.is_back(id))
     }
 
+    /// Returns whether etcd no longer repeats the line.
+    fn has_stopped(&self, group: &WarningGroup) -> bool {
+        // Users cut lines out of a log.
+        let max_silence = if self.member.is_some() { MAX_REPEAT_INTERVAL } else { 4 * MAX_REPEAT_INTERVAL };
+        group.total.last_at.is_some_and(|at| time_between(at, self.read_at) > max_silence)
+    }
+
+    /// Returns whether a member has become healthy since the log was read.
     fn is_back(&self, id: MemberId) -> bool {
         self.input.view.member(id).is_some_and(|m| m.state.is_healthy() && m.since > self.read_at)
     }
@@ -253,16 +272,23 @@ impl<'a> JudgedLog<'a> {
 
     /// Returns whether the member was stopping, was being defragmented, or took part in an operation.
     fn is_expected_at(&self, at: Timestamp) -> bool {
-        let mut earlier = self.report.events.iter().rev().filter(|(time, _)| *time <= at);
-        let is_busy = earlier.find_map(|(time, event)| match event {
-            // The line that ends these can be in a part of a long log that was not read.
-            LogEvent::Stopped => Some(time_between(*time, at) <= MAX_STOP_TIME),
-            LogEvent::DefragmentationStarted => Some(time_between(*time, at) <= MAX_LOG_EVENT_AGE),
-            LogEvent::DefragmentationEnded => Some(time_between(*time, at) <= CATCH_UP_TIME),
-            LogEvent::Started | LogEvent::Ready | LogEvent::DefragmentationFailed => Some(false),
-            _ => None,
-        });
-        is_busy == Some(true) || self.input.history.has_maintenance_at(at)
+        self.was_busy_at(at) || self.input.history.has_maintenance_at(at)
+    }
+
+    /// The last start, stop or defragmentation before `at` decides.
+    fn was_busy_at(&self, at: Timestamp) -> bool {
+        for (time, event) in self.report.events.iter().rev().filter(|(time, _)| *time <= at) {
+            let max_duration = match event {
+                // The line that ends these can be in a part of a long log that was not read.
+                LogEvent::Stopped => MAX_STOP_TIME,
+                LogEvent::DefragmentationStarted => MAX_LOG_EVENT_AGE,
+                LogEvent::DefragmentationEnded => CATCH_UP_TIME,
+                LogEvent::Started | LogEvent::Ready | LogEvent::DefragmentationFailed => return false,
+                _ => continue,
+            };
+            return time_between(*time, at) <= max_duration;
+        }
+        false
     }
 
     /// A busy cluster logs short delays all day, and sometimes a long one.
@@ -271,42 +297,63 @@ impl<'a> JudgedLog<'a> {
         let new = harmful
             .iter()
             .filter(|period| period.last_at.is_some_and(|at| time_between(at, self.read_at) <= HARMFUL_SPAN));
-        count_periods(new.copied()) >= MIN_HARMFUL_PERIODS
-            || self.member.is_none() && 4 * harmful.len() >= periods_of(groups).count()
+        if count_periods(new.copied()) >= MIN_HARMFUL_PERIODS {
+            return true;
+        }
+        // In a log that the user has named, a quarter of the periods is enough.
+        self.member.is_none() && 4 * harmful.len() >= periods_of(groups).count()
     }
 
     /// Returns `None` if the lines are not worth a finding.
-    /// A log that the user has named can be a short excerpt, so it needs less.
     pub fn severity(&self, cause: Cause, groups: &[RecentGroup<'_>]) -> Option<Severity> {
-        let row = cause.row();
-        let tally: Tally = groups.iter().map(RecentGroup::tally).sum();
-        let is_frequent = tally.count >= u64::from(row.min_lines);
+        let lines = CauseLines::new(cause, groups);
         if is_delay(cause) && !self.has_harmful_delays(groups) {
-            let is_constant = count_periods(periods_of(groups)) >= 10 * MIN_PERIODS;
-            if is_frequent && is_constant && cause == Cause::LateHeartbeats {
-                return Some(row.severity);
-            }
-            // Short delays of a member need no action. The Log screen has them.
-            return (is_frequent && self.member.is_none()).then_some(Severity::Note);
+            return self.severity_of_short_delays(&lines);
         }
-        let is_stall = cause == Cause::SlowDisk && tally.worst >= Some(STALL);
-
+        // A log that the user has named can be a short excerpt, so its lines need not last.
         if self.member.is_none() {
-            return Some(if is_frequent || is_stall { row.severity } else { Severity::Note });
+            return Some(if lines.are_frequent() || lines.show_stall() { cause.row().severity } else { Severity::Note });
         }
-        let mut peers = groups.iter().map(|recent| self.input.view.member(recent.group.peer?));
-        let is_shown_by_polls =
-            !self.is_healthy() || peers.all(|peer| peer.is_some_and(|m| m.state.has_problem()));
-        if row.kind == CauseKind::Advice || row.kind == CauseKind::Passing && is_shown_by_polls {
+        match cause.row().kind {
+            CauseKind::Advice => None,
+            CauseKind::Passing if self.is_shown_by_polls(groups) => None,
+            _ => self.severity_for_member(&lines),
+        }
+    }
+
+    fn severity_of_short_delays(&self, lines: &CauseLines) -> Option<Severity> {
+        if !lines.are_frequent() {
             return None;
         }
-        let is_lasting = tally.span() >= MIN_SPAN && count_periods(periods_of(groups)) >= MIN_PERIODS;
-        if is_stall || is_frequent && (is_lasting || row.min_lines <= 1 && !is_repeated(cause)) {
+        if lines.cause == Cause::LateHeartbeats && lines.period_count >= MIN_CONSTANT_PERIODS {
+            return Some(lines.cause.row().severity);
+        }
+        // Short delays of a member need no action. The Log screen has them.
+        if self.member.is_some() {
+            return None;
+        }
+        Some(Severity::Note)
+    }
+
+    fn severity_for_member(&self, lines: &CauseLines) -> Option<Severity> {
+        let row = lines.cause.row();
+        if lines.show_stall() || lines.show_lasting_problem() {
             return Some(if self.is_healthy() { row.severity.min(Severity::Warning) } else { row.severity });
         }
-        (row.kind != CauseKind::Passing
-            && (is_frequent || is_rejected_client(cause) || tally.worst >= Some(HARMFUL_DELAY)))
-        .then_some(Severity::Note)
+        if row.kind == CauseKind::Passing {
+            return None;
+        }
+        let has_harmful_delay = lines.tally.worst >= Some(HARMFUL_DELAY);
+        if lines.are_frequent() || has_harmful_delay || is_rejected_client(lines.cause) {
+            return Some(Severity::Note);
+        }
+        None
+    }
+
+    /// Returns whether this member is not healthy, or each line is about a peer with a problem.
+    fn is_shown_by_polls(&self, groups: &[RecentGroup<'_>]) -> bool {
+        let mut peers = groups.iter().map(|recent| self.input.view.member(recent.group.peer?));
+        !self.is_healthy() || peers.all(|peer| peer.is_some_and(|m| m.state.has_problem()))
     }
 
     /// Returns the episodes of a cause, and removes the lines of earlier problems from `groups`.
@@ -335,6 +382,11 @@ impl<'a> JudgedLog<'a> {
     }
 }
 
+/// Returns the start of a key, such as `/registry/pods/`.
+fn key_range(key: &str) -> String {
+    key.split_inclusive('/').take(3).flat_map(str::chars).take(24).collect()
+}
+
 fn solves(event: LogEvent, cause: Cause, group: &WarningGroup) -> bool {
     match event {
         // A restart makes no disk faster, and can be the effect of a slow one.
@@ -347,6 +399,36 @@ fn solves(event: LogEvent, cause: Cause, group: &WarningGroup) -> bool {
         LogEvent::AlarmDisarmed => matches!(cause, Cause::QuotaFull | Cause::Corruption),
         LogEvent::PeerSettled(peer) => is_repeated(cause) && group.peer == Some(peer),
         _ => false,
+    }
+}
+
+/// The sum of all lines that count for one cause.
+struct CauseLines {
+    cause: Cause,
+    tally: Tally,
+    period_count: usize,
+}
+
+impl CauseLines {
+    fn new(cause: Cause, groups: &[RecentGroup<'_>]) -> Self {
+        let tally = groups.iter().map(RecentGroup::tally).sum();
+        Self { cause, tally, period_count: count_periods(periods_of(groups)) }
+    }
+
+    fn are_frequent(&self) -> bool {
+        self.tally.count >= u64::from(self.cause.row().min_lines)
+    }
+
+    fn show_stall(&self) -> bool {
+        self.cause == Cause::SlowDisk && self.tally.worst >= Some(STALL)
+    }
+
+    fn show_lasting_problem(&self) -> bool {
+        if !self.are_frequent() {
+            return false;
+        }
+        let is_one_line_enough = self.cause.row().min_lines <= 1 && !is_repeated(self.cause);
+        is_one_line_enough || (self.tally.span() >= MIN_SPAN && self.period_count >= MIN_PERIODS)
     }
 }
 
@@ -392,6 +474,10 @@ pub const fn is_rejected_client(cause: Cause) -> bool {
 /// Returns whether etcd repeats the line for as long as the problem lasts.
 fn is_repeated(cause: Cause) -> bool {
     matches!(cause.row().kind, CauseKind::Passing | CauseKind::Join)
+}
+
+fn follow_without_pause(a: &Tally, b: &Tally) -> bool {
+    (*a + *b).span() <= a.span() + b.span() + MAX_REPEAT_INTERVAL
 }
 
 fn periods_of<'a>(groups: &'a [RecentGroup<'_>]) -> impl Iterator<Item = &'a Tally> {

@@ -1,4 +1,13 @@
 //! The checks before an upgrade. A check that lacks data says so, and never counts as passed.
+//!
+//! - **Health:** each finding of `diagnose` above a note.
+//! - **Versions:** a member is critical if it is newer than the target, or would skip a minor version. A patch release
+//!   that is too old for the upgrade, or an earlier upgrade that is not complete, is a warning or critical.
+//! - **Backup:** a warning without a recent, verified snapshot.
+//! - **Flags** of the members on this host: critical if the target does not start with one, a warning if it ignores one.
+//! - **Data:** see `from_3_5.rs` and `from_3_6.rs`.
+//!
+//! Example: all members run 3.5.30, and the target is 3.7. That is critical, and the step is to upgrade to 3.6 first.
 
 mod check;
 mod evidence;
@@ -58,29 +67,44 @@ pub fn check_upgrade(
                 let next = NextStep::with_action("save a snapshot", Action::SaveSnapshot);
                 add_finding(&mut backup, evidence, Finding { severity: Severity::Warning, next, ..f });
             }
-            _ if f.severity == Severity::Note => {}
-            FindingKind::Downgrade => {
-                add_finding(&mut versions, evidence, Finding { severity: Severity::Critical, ..f });
-            }
-            FindingKind::Upgrade | FindingKind::Defect => add_finding(&mut versions, evidence, f),
-            _ => add_finding(&mut health, evidence, f),
+            _ => add_problem(&mut health, &mut versions, evidence, f),
         }
     }
     add_release_notes(&mut versions, evidence);
     let mut checks = vec![health, versions, backup];
-    checks.extend(target.into_iter().flat_map(|target| check_members(evidence, target, upgrade)));
-    // The finding about a running upgrade knows nothing of the other checks, and may advise to go on.
+    if let Some(target) = target {
+        checks.extend(check_members(evidence, target, upgrade));
+    }
+    pause_running_upgrade(&mut checks);
+    checks
+}
+
+/// Adds a finding above a note to the check that it belongs to.
+fn add_problem(health: &mut UpgradeCheck, versions: &mut UpgradeCheck, evidence: &ClusterEvidence, mut f: Finding) {
+    if f.severity == Severity::Note {
+        return;
+    }
+    if f.kind == FindingKind::Downgrade {
+        f.severity = Severity::Critical;
+    }
+    match f.kind {
+        FindingKind::Downgrade | FindingKind::Upgrade | FindingKind::Defect => add_finding(versions, evidence, f),
+        _ => add_finding(health, evidence, f),
+    }
+}
+
+/// The finding about a running upgrade knows nothing of the other checks, and may advise to go on.
+fn pause_running_upgrade(checks: &mut [UpgradeCheck]) {
     let next = if checks.iter().any(|check| check.severity() == Some(Severity::Critical)) {
         "resolve the critical findings before you upgrade another member"
     } else if checks.iter().any(|check| !check.not_checked.is_empty()) {
         "complete the checks before you upgrade another member"
     } else {
-        return checks;
+        return;
     };
     for f in checks.iter_mut().flat_map(|c| &mut c.findings).filter(|f| f.kind == FindingKind::Upgrade) {
         f.next = next.into();
     }
-    checks
 }
 
 /// Checks whether `target` can start with the flags and the data of each member.
@@ -124,30 +148,7 @@ fn check_versions(
     }
     for release in members.clone().filter_map(release_of).sorted().dedup() {
         let labels = Part::members(members.clone().filter(|m| release_of(m) == Some(release)));
-        let minor = MinorVersion::from(release);
-        let subject = format!("{release} on {labels}");
-        let required = [MIN_3_5, MIN_3_6].into_iter().find(|r| MinorVersion::from(*r).next() == target);
-        if minor > target {
-            let line = format!("{subject} is newer than {target}");
-            let next = NextStep::new(
-                format!("to go back to {target}, follow the manual"),
-                Means::Link("https://etcd.io/docs/latest/downgrades/"),
-            )
-            .after("correct --to");
-            check.add("version_too_new", Severity::Critical, line, next);
-        } else if minor.next() < target {
-            let line = format!("{subject} cannot skip a minor version");
-            let command = evidence.connection.etcdtop(&format!("upgrade-check --to {}", minor.next()));
-            let next = NextStep::shell(format!("upgrade to {} first", minor.next()), command);
-            check.add("version_skipped", Severity::Critical, line, next);
-        } else if let Some(required) = required.filter(|required| release < *required) {
-            // From 3.5.26 on, only the tools for v2 data are missing.
-            let can_fail = target == V3_7 || defects_of(release).any(|d| d.condition == UPGRADE_TO_3_6);
-            let severity = if can_fail { Severity::Critical } else { Severity::Warning };
-            let line = format!("{subject} is too old: etcd's upgrade guide asks for {required}");
-            let next = format!("update to the newest {minor} patch release first, one member at a time");
-            check.add("patch_too_old", severity, line, next);
-        }
+        check_release(&mut check, evidence, release, &labels, target);
     }
     check_cluster_version(&mut check, evidence, target);
     if upgrade.has_auth && members.filter_map(minor_of).any(|minor| minor < V3_5) {
@@ -157,6 +158,48 @@ fn check_versions(
         check.add("auth_from_3_4", Severity::Warning, line.into(), next);
     }
     check
+}
+
+/// Checks whether the `members` that run `release` can go to `target` in one step.
+fn check_release(
+    check: &mut UpgradeCheck,
+    evidence: &ClusterEvidence,
+    release: Release,
+    members: &Part,
+    target: MinorVersion,
+) {
+    let minor = MinorVersion::from(release);
+    let subject = format!("{release} on {members}");
+    if minor > target {
+        let line = format!("{subject} is newer than {target}");
+        let manual = Means::Link("https://etcd.io/docs/latest/downgrades/");
+        let next = NextStep::from("correct --to")
+            .then(NextStep::new(format!("to go back to {target}, follow the manual"), manual));
+        check.add("version_too_new", Severity::Critical, line, next);
+        return;
+    }
+    if minor.next() < target {
+        let line = format!("{subject} cannot skip a minor version");
+        let command = evidence.connection.etcdtop(&format!("upgrade-check --to {}", minor.next()));
+        let next = NextStep::shell(format!("upgrade to {} first", minor.next()), command);
+        check.add("version_skipped", Severity::Critical, line, next);
+        return;
+    }
+    if let Some(required) = required_release(target)
+        && release < required
+    {
+        // From 3.5.26 on, only the tools for v2 data are missing.
+        let can_fail = target == V3_7 || defects_of(release).any(|d| d.condition == UPGRADE_TO_3_6);
+        let severity = if can_fail { Severity::Critical } else { Severity::Warning };
+        let line = format!("{subject} is too old: etcd's upgrade guide asks for {required}");
+        let next = format!("update to the newest {minor} patch release first, one member at a time");
+        check.add("patch_too_old", severity, line, next);
+    }
+}
+
+/// Returns the oldest release from which etcd's guide allows the upgrade to `target`.
+fn required_release(target: MinorVersion) -> Option<Release> {
+    [MIN_3_5, MIN_3_6].into_iter().find(|release| MinorVersion::from(*release).next() == target)
 }
 
 fn add_release_notes(check: &mut UpgradeCheck, view: &ClusterView) {
@@ -222,6 +265,9 @@ pub fn not_visible(view: &ClusterView, target: Option<MinorVersion>) -> Vec<&'st
 
 /// Returns `None` if no member that must change its version runs on this host.
 fn check_flags(view: &ClusterView, target: MinorVersion, evidence: &UpgradeEvidence) -> Option<UpgradeCheck> {
+    if evidence.local.is_empty() {
+        return None;
+    }
     let mut check = UpgradeCheck::new("flags", "flags of members on this host that the new version lacks");
     for (id, local) in &evidence.local {
         let name = view.name_of(*id);
@@ -233,29 +279,37 @@ fn check_flags(view: &ClusterView, target: MinorVersion, evidence: &UpgradeEvide
         } else if let Err(reason) = local {
             check.not_checked.push(format!("the flags of {name} are unknown: {reason}"));
         }
-        for FlagInUse { flag, prevents_start } in local.iter().flat_map(|local| &local.flags) {
-            let text = format!("{}{}", flag.name, flag.value.map_or_else(String::new, |v| format!("={v}")));
-            let change = flag.replacement.as_ref().map_or_else(|| "remove it".into(), |r| format!("use {r}"));
-            let next =
-                format!("{change} on each member, and restart them with the same version, one at a time");
-            if *prevents_start {
-                let line = format!("{name} runs with --{text}, and {target} does not start with it");
-                check.add("flag_removed", Severity::Critical, line, next);
-            } else if flag.name.ends_with("peer-skip-client-san-verification") {
-                let line =
-                    format!("{name} has {text}, and {target} ignores it, so it can refuse the other members");
-                let next = NextStep::from(next).then(
-                    "in a config file, the key is skip-client-san-verification below peer-transport-security",
-                );
-                check.add("setting_ignored", Severity::Critical, line, next);
-            } else {
-                let line =
-                    format!("{name} has {text} in its environment or config file, and {target} ignores it");
-                check.add("setting_ignored", Severity::Warning, line, next);
-            }
+        let Ok(local) = local else { continue };
+        for flag in &local.flags {
+            add_unsupported_flag(&mut check, &name, flag, target);
         }
     }
-    (!evidence.local.is_empty()).then_some(check)
+    Some(check)
+}
+
+fn add_unsupported_flag(check: &mut UpgradeCheck, member: &str, used: &FlagInUse, target: MinorVersion) {
+    let flag = &used.flag;
+    let text = match flag.value {
+        Some(value) => format!("{}={value}", flag.name),
+        None => flag.name.to_string(),
+    };
+    let change = match &flag.replacement {
+        Some(replacement) => format!("use {replacement}"),
+        None => "remove it".to_owned(),
+    };
+    let next = format!("{change} on each member, and restart them with the same version, one at a time");
+    if used.prevents_start {
+        let line = format!("{member} runs with --{text}, and {target} does not start with it");
+        check.add("flag_removed", Severity::Critical, line, next);
+    } else if flag.name.ends_with("peer-skip-client-san-verification") {
+        let line = format!("{member} has {text}, and {target} ignores it, so it can refuse the other members");
+        let next = NextStep::from(next)
+            .then("in a config file, the key is skip-client-san-verification below peer-transport-security");
+        check.add("setting_ignored", Severity::Critical, line, next);
+    } else {
+        let line = format!("{member} has {text} in its environment or config file, and {target} ignores it");
+        check.add("setting_ignored", Severity::Warning, line, next);
+    }
 }
 
 #[cfg(test)]

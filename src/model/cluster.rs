@@ -105,21 +105,22 @@ pub enum Outage {
 
 impl Outage {
     pub(crate) fn describe(self) -> Sentence {
-        let count = |responding, voters| {
-            let verb = if responding == 1 { "responds" } else { "respond" };
-            sentence!("{responding} of {voters} voters {verb}")
-        };
         match self {
             Self::Unreachable => "no member responds to this host".into(),
             Self::QuorumLost { responding, voters, quorum } => {
-                count(responding, voters).with_detail(", ", format!("{quorum} are needed"))
+                describe_responding(responding, voters).with_detail(", ", format!("{quorum} are needed"))
             }
             Self::NoLeader { voters: 0, .. } => "no responding member has a leader".into(),
             Self::NoLeader { responding, voters } => {
-                count(responding, voters).with_detail(", ", "none has a leader")
+                describe_responding(responding, voters).with_detail(", ", "none has a leader")
             }
         }
     }
+}
+
+fn describe_responding(responding: usize, voters: usize) -> Sentence {
+    let verb = if responding == 1 { "responds" } else { "respond" };
+    sentence!("{responding} of {voters} voters {verb}")
 }
 
 impl fmt::Display for Outage {
@@ -133,35 +134,43 @@ impl ClusterView {
     ///
     /// The quorum counts as lost only if no responding voter has a leader and too few of the other voters can
     /// be healthy. A voter that this host has never reached may be reachable for the other members.
+    ///
+    /// Example: m1 responds without a leader. If m2 and m3 refuse connections, the quorum is lost. If they fail the
+    /// TLS handshake with this host, they may be healthy, so the result is [`Outage::NoLeader`].
     pub fn outage(&self) -> Option<Outage> {
         let is_connecting = self.has_member_in(MemberState::Connecting);
         if !self.has_responses() {
             let may_respond_soon =
                 is_connecting || self.members.is_empty() || self.has_quorum_after_defragmentation();
-            return (!may_respond_soon).then_some(Outage::Unreachable);
+            return if may_respond_soon { None } else { Some(Outage::Unreachable) };
         }
         if self.electors().any(|m| m.state.is_healthy()) {
             return None;
         }
         // A learner does not return the member list, so there may be voters that were never polled.
         if self.member_count() == 0 && !self.electors().any(|m| m.state.is_responding()) {
-            return (!is_connecting && self.electors().next().is_some()).then_some(Outage::Unreachable);
+            let has_only_learners = self.electors().next().is_none();
+            return if is_connecting || has_only_learners { None } else { Some(Outage::Unreachable) };
         }
         let responding = self.responding_voter_count();
         let voters = self.voter_count();
         let possible = responding + self.voters().filter(|m| m.may_be_healthy()).count();
-        Some(match self.quorum() {
-            Some(quorum) if possible < quorum => Outage::QuorumLost { responding, voters, quorum },
-            _ => Outage::NoLeader { responding, voters },
-        })
+        if let Some(quorum) = self.quorum()
+            && possible < quorum
+        {
+            return Some(Outage::QuorumLost { responding, voters, quorum });
+        }
+        Some(Outage::NoLeader { responding, voters })
     }
 
-    /// A learner takes no part in elections, so it may still report a leader that is dead. A row without an
-    /// id is a gRPC proxy.
+    /// Returns the rows whose leader counts. A learner takes no part in elections, so it may still report a leader
+    /// that is dead. A row without an id is a gRPC proxy, or has never responded.
     fn electors(&self) -> impl Iterator<Item = &MemberView> {
-        self.members
-            .iter()
-            .filter(|m| m.is_voter() || m.id.is_none() || self.member_count() == 0 && !m.learner)
+        let has_list = self.member_count() > 0;
+        self.members.iter().filter(move |m| {
+            let may_vote = if has_list { m.is_voter() } else { !m.learner };
+            may_vote || m.id.is_none()
+        })
     }
 
     /// Returns a sentence if the voters without any response are enough for a quorum.
@@ -300,7 +309,10 @@ impl ClusterView {
     /// Returns the votes that a commit needs: voters / 2 + 1.
     /// The result is `None` while the member list is unknown.
     pub(crate) fn quorum(&self) -> Option<usize> {
-        (self.voter_count() > 0).then(|| self.voter_count() / 2 + 1)
+        match self.voter_count() {
+            0 => None,
+            voters => Some(voters / 2 + 1),
+        }
     }
 
     /// Returns how many more voters may fail before the quorum is lost. The result is `None` if this host
@@ -326,9 +338,11 @@ impl ClusterView {
 
     /// Returns the gRPC proxy that hides all members from this host.
     pub(crate) fn blocking_proxy(&self) -> Option<&Endpoint> {
-        let is_hidden = !self.responding().any(|m| m.listed);
-        self.conflicts.iter().find_map(|c| match c {
-            Conflict::Proxy { endpoint } if is_hidden => Some(endpoint),
+        if self.responding().any(|m| m.listed) {
+            return None;
+        }
+        self.conflicts.iter().find_map(|conflict| match conflict {
+            Conflict::Proxy { endpoint } => Some(endpoint),
             _ => None,
         })
     }
@@ -382,12 +396,18 @@ impl ClusterView {
         if id == Alarm::WHOLE_CLUSTER {
             return if self.is_from_prometheus { "a member" } else { "the whole cluster" }.into();
         }
-        self.member(id).map_or_else(|| id.to_string(), MemberView::label)
+        match self.member(id) {
+            Some(m) => m.label(),
+            None => id.to_string(),
+        }
     }
 
     /// Returns the name that a file stores for a member, or its id if the view lacks it.
     pub fn full_name_of(&self, id: MemberId) -> String {
-        self.member(id).map_or_else(|| id.to_string(), MemberView::full_label)
+        match self.member(id) {
+            Some(m) => m.full_label(),
+            None => id.to_string(),
+        }
     }
 
     /// Returns the leader's commit index. The lag of each member is measured against it.
@@ -416,11 +436,16 @@ impl ClusterView {
                 None => groups.push(vec![m]),
             }
         }
-        // Two members are reported one by one, each with its own reason.
-        groups
-            .into_iter()
-            .flat_map(|g| if g.len() > 2 { vec![g] } else { g.into_iter().map(|m| vec![m]).collect() })
-            .collect()
+        let mut result = Vec::new();
+        for group in groups {
+            if group.len() > 2 {
+                result.push(group);
+            } else {
+                // Two members are reported one by one, each with its own reason.
+                result.extend(group.into_iter().map(|m| vec![m]));
+            }
+        }
+        result
     }
 
     /// Returns whether this row is an endpoint that belongs to no listed member.

@@ -1,4 +1,14 @@
 //! Merges the reports of many endpoints into the view of one cluster. Pure: no clock, no I/O.
+//!
+//! - The cluster on screen is that of the first endpoint that has responded. Clusters are never mixed.
+//! - The member list is the newest one, preferably from a healthy member.
+//! - Each listed member has one row, from its best endpoint: a responding one, then one that the user has typed.
+//!   An endpoint that leads to no listed member has its own row.
+//! - "Not reachable from here" does not mean "down". If a member has never responded to this host, the connections of
+//!   the other members decide.
+//!
+//! Example: the user types a tunnel to m1, and the advertised URL of m2 times out. If m1 is connected to m2, then m2 is
+//! `OutOfReach`. If m1 reports that it is not, m2 is `Unreachable`.
 
 pub(super) mod aggregate;
 pub(super) mod divergence;
@@ -37,6 +47,15 @@ const MAX_MEMBER_ENDPOINTS: usize = 2;
 
 /// Member lists that differ for longer than two refreshes differ permanently.
 const MAX_LIST_DELAY: Duration = Duration::from_secs(12);
+
+/// Where the URLs of a member come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum UrlOrigin {
+    /// The user has typed one of them.
+    Typed,
+    /// All are from the member list, and need not work from this host.
+    Advertised,
+}
 
 /// The last reports of all endpoints of one cluster.
 #[derive(Debug, Default)]
@@ -96,14 +115,22 @@ impl Merger {
 
     /// Starts a tick. Every endpoint should report.
     pub(super) fn start_tick(&mut self, now: Timestamp) {
-        // A view is expensive, and usually all endpoints name the same leader.
-        let mut leaders = self.sources.values().filter_map(|s| s.row.status.as_ref()?.leader);
-        let differ = !leaders.all_equal()
-            && self.raw_view(now).conflicts.iter().any(|c| matches!(c, Conflict::LeadersDiffer { .. }));
-        self.leaders_differ_since = differ.then(|| self.leaders_differ_since.unwrap_or(now));
+        if self.do_leaders_differ(now) {
+            self.leaders_differ_since.get_or_insert(now);
+        } else {
+            self.leaders_differ_since = None;
+        }
         for source in self.sources.values_mut() {
             source.reported = false;
         }
+    }
+
+    fn do_leaders_differ(&self, now: Timestamp) -> bool {
+        // A view is expensive, and usually all endpoints name the same leader.
+        if self.sources.values().filter_map(|s| s.row.status.as_ref()?.leader).all_equal() {
+            return false;
+        }
+        self.raw_view(now).conflicts.iter().any(|c| matches!(c, Conflict::LeadersDiffer { .. }))
     }
 
     /// Returns how long to wait for slow members in this tick: as long as the slowest one needed last time.
@@ -234,9 +261,10 @@ impl Merger {
     /// Returns the member list of the member with the highest applied index. Members that respond and have a
     /// leader are preferred. Until the first list arrives, it returns the known members.
     pub(super) fn list(&self) -> Option<&[ListedMember]> {
-        self.newest_list()
-            .map(|(_, list)| list.members.as_slice())
-            .or_else(|| Some(self.known_members.as_slice()).filter(|known| !known.is_empty()))
+        if let Some((_, list)) = self.newest_list() {
+            return Some(&list.members);
+        }
+        if self.known_members.is_empty() { None } else { Some(&self.known_members) }
     }
 
     fn newest_list(&self) -> Option<(&EndpointState, &ReportedMembers)> {
@@ -250,14 +278,15 @@ impl Merger {
     /// member with a leader does not list it. (A new member applies the entry that added it before it
     /// responds.)
     fn was_removed(&self, source: &EndpointState) -> bool {
-        let (MemberState::NoLeader, Some(status)) = (source.row.state, &source.row.status) else {
+        if source.row.state != MemberState::NoLeader {
             return false;
-        };
-        self.newest_list().is_some_and(|(reporter, list)| {
-            let applied = reporter.row.status.as_ref().map(|s| s.raft_applied_index);
-            let ahead = applied > Some(status.raft_applied_index);
-            reporter.row.state.is_healthy() && ahead && !list.members.iter().any(|m| m.id == status.member_id)
-        })
+        }
+        let Some(status) = &source.row.status else { return false };
+        let Some((reporter, list)) = self.newest_list() else { return false };
+        let is_reporter_ahead =
+            reporter.row.status.as_ref().is_some_and(|s| s.raft_applied_index > status.raft_applied_index);
+        let is_listed = list.members.iter().any(|m| m.id == status.member_id);
+        reporter.row.state.is_healthy() && is_reporter_ahead && !is_listed
     }
 
     /// Returns the endpoints that give the rows. Others are second addresses of the same members.
@@ -272,24 +301,24 @@ impl Merger {
     /// Returns whether every endpoint has responded or failed, and whether metrics have arrived (if wanted).
     /// An endpoint that accepts TCP and does not respond has failed only after `hung_timeout`.
     pub(super) fn is_complete(&self, with_metrics: bool, hung_timeout: Duration) -> bool {
-        let active = self.active();
-        let all_reported = self.sources.iter().all(|(id, s)| {
-            let needs_metrics = with_metrics && s.row.state.is_responding() && active.contains(id);
-            s.row.state != MemberState::Connecting
-                && s.silent_for.is_none_or(|silent| silent >= hung_timeout && !s.waits_for_disk())
-                && (!needs_metrics || s.row.metrics.is_some() || s.row.metrics_error.is_some())
-        });
+        if self.sources.is_empty() || !self.sources.values().all(|s| s.has_result(hung_timeout)) {
+            return false;
+        }
+        if with_metrics && self.responding().any(|s| s.row.metrics.is_none() && s.row.metrics_error.is_none()) {
+            return false;
+        }
         let mut direct = self.all_responding().filter(|s| !s.is_proxy);
-        let may_list = direct.any(|s| s.list_refused.as_ref().is_none_or(EtcdError::is_transient));
-        let list_known = self.list().is_some() || !may_list;
-        !self.sources.is_empty() && all_reported && list_known
+        let may_get_list = direct.any(|s| s.list_refused.as_ref().is_none_or(EtcdError::is_transient));
+        self.list().is_some() || !may_get_list
     }
 
     /// Returns one row for each member, and for each endpoint that leads to no known member.
     pub fn view(&self, now: Timestamp) -> ClusterEvidence {
         let mut view = self.raw_view(now);
         let lasts = self.leaders_differ_since.is_some_and(|since| outlasts_election(since, now));
-        view.conflicts.retain(|c| lasts || !matches!(c, Conflict::LeadersDiffer { .. }));
+        if !lasts {
+            view.conflicts.retain(|c| !matches!(c, Conflict::LeadersDiffer { .. }));
+        }
         let mut evidence = ClusterEvidence { connection: self.connection.clone(), ..view.into() };
         for index in 0..evidence.members.len() {
             let m = &evidence.members[index];
@@ -303,46 +332,76 @@ impl Merger {
     }
 
     fn raw_view(&self, now: Timestamp) -> ClusterView {
-        let list = self.list();
         let ours: Vec<_> = self.sources.values().filter(|s| self.in_cluster(s)).collect();
-        // Endpoints without a listed member: not responding so far, of a removed member, or all endpoints
-        // before the first member list.
-        let mut rest = ours.clone();
+        let mut unmatched = ours.clone();
         let mut members = Vec::new();
-        for listed in list.into_iter().flatten() {
-            let mut urls = self.endpoints_of(listed);
-            // The endpoint of this host is often a loopback address, which the member does not advertise.
-            if !listed.unstarted() && self.is_local(listed) {
-                urls.extend(ours.iter().filter(|s| s.typed).map(|s| s.endpoint.clone()));
-            }
-            let mut own: Vec<_> = ours.iter().copied().filter(|s| s.leads_to(listed.id, &urls)).collect();
-            // All members of k0s advertise the endpoint of this host.
-            // Its silence says nothing about the others.
-            if !self.is_local(listed)
-                && list.into_iter().flatten().any(|m| self.is_local(m) && !m.unstarted())
-            {
-                own.retain(|s| !s.typed || s.member().is_some());
-            }
-            rest.retain(|s| !s.leads_to(listed.id, &urls));
-            members.push(self.listed_row(listed, &urls, &own, now));
+        for listed in self.list().unwrap_or_default() {
+            let urls = self.urls_of(listed, &ours);
+            let sources = self.sources_of(listed, &urls, &ours);
+            members.push(self.listed_row(listed, &urls, &sources, now));
+            unmatched.retain(|s| !s.leads_to(listed.id, &urls));
         }
-        // A member that was removed and has stopped needs no attention.
-        let cluster = self.newest_list().and(self.cluster_id());
-        rest.retain(|s| s.row.state.is_responding() || cluster.is_none() || s.listed_in != cluster);
-        // The member of this host answers at its endpoint only after it has joined. It needs no second row.
-        if self.has_new_local_member() {
-            rest.retain(|s| !(s.typed && s.row.is_down()));
-        }
-        rest.sort_by_key(|s| s.member());
-        let by_member = rest.chunk_by(|a, b| a.member().is_some() && a.member() == b.member());
-        members.extend(by_member.filter_map(|sources| self.row(sources)));
+        members.extend(self.unlisted_rows(unmatched));
         self.correct_isolated(&mut members);
         members.sort_by_cached_key(|m| (!m.listed, m.name.is_empty(), m.name.clone(), m.id));
-        let refusal = self.responding_in_cluster().find_map(|s| s.list_refused.as_ref());
-        let list_refused = if list.is_none() { refusal } else { None };
-        let list_refused = list_refused.map(|error| UntrustedText::new(error.to_string()));
         let view = build_cluster_view(members, self.cluster_id(), self.conflicts(now), now);
-        ClusterView { list_refused, ..view }
+        ClusterView { list_refused: self.list_refusal(), ..view }
+    }
+
+    /// Returns the URLs at which a member is expected. `ours` are the endpoints of the cluster on screen.
+    fn urls_of(&self, listed: &ListedMember, ours: &[&EndpointState]) -> Vec<Endpoint> {
+        let mut urls = self.endpoints_of(listed);
+        // The endpoint of this host is often a loopback address, which the member does not advertise.
+        if !listed.unstarted() && self.is_local(listed) {
+            urls.extend(ours.iter().filter(|s| s.typed).map(|s| s.endpoint.clone()));
+        }
+        urls
+    }
+
+    /// Returns those of `ours` that show the state of a member.
+    fn sources_of<'a>(
+        &self,
+        listed: &ListedMember,
+        urls: &[Endpoint],
+        ours: &[&'a EndpointState],
+    ) -> Vec<&'a EndpointState> {
+        let mut sources: Vec<_> = ours.iter().copied().filter(|s| s.leads_to(listed.id, urls)).collect();
+        // All members of k0s advertise the endpoint of this host. Its silence says nothing about the others.
+        if !self.is_local(listed) && self.has_started_local_member() {
+            sources.retain(|s| !s.typed || s.member().is_some());
+        }
+        sources
+    }
+
+    fn has_started_local_member(&self) -> bool {
+        self.list().unwrap_or_default().iter().any(|m| self.is_local(m) && !m.unstarted())
+    }
+
+    /// Returns the rows of endpoints without a listed member: those that have not responded so far, those of a removed
+    /// member, or all before the first member list.
+    fn unlisted_rows(&self, mut sources: Vec<&EndpointState>) -> Vec<MemberView> {
+        // A member that was removed and has stopped needs no attention.
+        if self.newest_list().is_some()
+            && let Some(cluster) = self.cluster_id()
+        {
+            sources.retain(|s| s.row.state.is_responding() || s.listed_in != Some(cluster));
+        }
+        // The member of this host answers at its endpoint only after it has joined. It needs no second row.
+        if self.has_new_local_member() {
+            sources.retain(|s| !(s.typed && s.row.is_down()));
+        }
+        sources.sort_by_key(|s| s.member());
+        let by_member = sources.chunk_by(|a, b| a.member().is_some() && a.member() == b.member());
+        by_member.filter_map(|sources| self.row(sources)).collect()
+    }
+
+    /// Returns why a responding member has returned no member list, while none is known.
+    fn list_refusal(&self) -> Option<UntrustedText> {
+        if self.list().is_some() {
+            return None;
+        }
+        let error = self.responding_in_cluster().find_map(|s| s.list_refused.as_ref())?;
+        Some(UntrustedText::new(error.to_string()))
     }
 
     /// Returns the row of a listed member. `sources` lead to it.
@@ -353,17 +412,7 @@ impl Merger {
         sources: &[&EndpointState],
         now: Timestamp,
     ) -> MemberView {
-        let mut row = self.row(sources).unwrap_or_else(|| {
-            let mut row = MemberView::unknown(now);
-            // The member was never polled, so the start of its state is unknown.
-            if listed.unstarted() {
-                row.state = MemberState::Unstarted;
-            } else {
-                row.state = MemberState::Unreachable;
-                row.detail = Some(UntrustedText::new(self.unreachable_reason(urls)));
-            }
-            row
-        });
+        let mut row = self.row(sources).unwrap_or_else(|| self.row_without_endpoint(listed, urls, now));
         row.id = Some(listed.id);
         row.name = listed.name.clone();
         row.client_urls.clone_from(&listed.client_urls);
@@ -376,7 +425,19 @@ impl Merger {
             row.has_peers = Some(false);
             row.detail = Some("its etcd runs as a separate cluster".into());
         } else {
-            self.correct_unreached(&mut row, sources.iter().any(|s| s.typed));
+            self.correct_unreached(&mut row, sources);
+        }
+        row
+    }
+
+    /// The member was never polled, so the start of its state is unknown.
+    fn row_without_endpoint(&self, listed: &ListedMember, urls: &[Endpoint], now: Timestamp) -> MemberView {
+        let mut row = MemberView::unknown(now);
+        if listed.unstarted() {
+            row.state = MemberState::Unstarted;
+        } else {
+            row.state = MemberState::Unreachable;
+            row.detail = Some(UntrustedText::new(self.unreachable_reason(urls)));
         }
         row
     }
@@ -444,7 +505,11 @@ impl Merger {
         let Some(shown) = self.list().map(ids) else { return };
         for source in self.sources.values_mut() {
             let differs = source.list.as_ref().is_some_and(|list| ids(&list.members) != shown);
-            source.list_differs_since = differs.then(|| source.list_differs_since.unwrap_or(at));
+            if differs {
+                source.list_differs_since.get_or_insert(at);
+            } else {
+                source.list_differs_since = None;
+            }
         }
     }
 
@@ -489,9 +554,10 @@ impl Merger {
     /// Typed endpoints win, because advertised URLs do not work through a tunnel.
     fn advertised_endpoints(&self) -> Vec<Endpoint> {
         let Some(list) = self.list() else {
-            let is_needed = !self.sources.values().any(is_typed_and_may_respond);
-            let configured = self.configured_members.iter().filter(|url| is_needed && self.can_use(url));
-            return configured.cloned().collect();
+            if self.sources.values().any(is_typed_and_may_respond) {
+                return Vec::new();
+            }
+            return self.configured_members.iter().filter(|url| self.can_use(url)).cloned().collect();
         };
         let mut wanted = Vec::new();
         for member in list {
@@ -506,8 +572,10 @@ impl Merger {
     }
 
     fn can_use(&self, url: &Endpoint) -> bool {
-        (!self.only_tls || url.transport() != Transport::Plain)
-            && (!url.is_default_client_url() || self.has_local_member())
+        if self.only_tls && url.transport() == Transport::Plain {
+            return false;
+        }
+        !url.is_default_client_url() || self.has_local_member()
     }
 
     /// Returns whether a member responded at a loopback URL that it advertises. Behind a tunnel none does,
@@ -543,15 +611,15 @@ impl Merger {
                  --advertise-client-urls"
             );
         }
-        let mut unusable = urls.iter().filter(|u| !self.can_use(u)).peekable();
-        if unusable.peek().is_none() {
+        let unusable = urls.iter().filter(|url| !self.can_use(url)).collect_vec();
+        let reason = if unusable.is_empty() {
             "it advertises no usable client URL"
-        } else if unusable.any(Endpoint::is_default_client_url) {
+        } else if unusable.iter().any(|url| url.is_default_client_url()) {
             "it advertises localhost, which is this host: add another URL of this member to --endpoints"
         } else {
             "it advertises a URL without TLS, which is not used because your endpoints have TLS"
-        }
-        .to_owned()
+        };
+        reason.to_owned()
     }
 
     /// Returns the endpoints of healthy voters. A learner may still report a dead leader.
@@ -607,7 +675,10 @@ impl Merger {
         let mut others = self.all_responding().filter(|s| !self.in_cluster(s));
         let other = others.find(|s| urls.iter().any(|u| u.same_address(&s.endpoint)))?;
         let theirs = &other.list.as_ref()?.members;
-        theirs.iter().find(|m| Some(m.id) == other.member() && has_same_url(m, listed))?;
+        let has_same_peer_url = theirs.iter().any(|m| Some(m.id) == other.member() && has_same_url(m, listed));
+        if !has_same_peer_url || self.is_connected(listed.id) != Some(false) {
+            return None;
+        }
         let responding: Vec<_> = self.responding_in_cluster().filter_map(EndpointState::member).collect();
         let mut ours = self.list()?.iter().filter(|m| responding.contains(&m.id));
         let has_our_members = ours.any(|ours| theirs.iter().any(|m| has_same_url(m, ours)));
@@ -615,62 +686,70 @@ impl Merger {
         let own_revisions = self.responding_in_cluster().filter_map(|s| s.row.status.as_ref());
         let newest = own_revisions.map(|status| status.revision).max().unwrap_or_default();
         let is_emptied = theirs.len() == 1 && (revision.0 <= 1 || is_emptied(revision, newest));
-        let separate = SeparateCluster { has_our_members, revision, is_emptied };
-        (self.is_connected(listed.id) == Some(false)).then_some(separate)
+        Some(SeparateCluster { has_our_members, revision, is_emptied })
     }
 
-    /// Corrects the row of a member that has never responded to this host. "Not reachable from here" does not
-    /// mean "down", so the other members are asked. `is_typed`: the user typed one of its URLs.
-    fn correct_unreached(&self, row: &mut MemberView, is_typed: bool) {
-        if row.is_password_withheld && !is_typed {
+    /// Decides between "down" and "out of reach" for a member that this host has not reached. `sources` lead to it.
+    fn correct_unreached(&self, row: &mut MemberView, sources: &[&EndpointState]) {
+        let origin = if sources.iter().any(|s| s.typed) { UrlOrigin::Typed } else { UrlOrigin::Advertised };
+        if row.is_password_withheld && origin == UrlOrigin::Advertised {
             row.state = MemberState::OutOfReach;
         }
         if row.state == MemberState::OutOfReach {
-            // kubectl has failed, or etcdtop has not asked.
-            // That says nothing about the member, even if it has responded before.
-            row.has_peers = row.id.and_then(|id| self.is_connected(id));
-            if row.has_peers == Some(false) {
-                let detail = match &row.detail {
-                    Some(detail) if !row.is_password_withheld => detail.to_string(),
-                    _ => "not asked".into(),
-                };
-                row.state = MemberState::Unreachable;
-                row.detail = Some(UntrustedText::new(detail + NO_PEERS));
-            }
+            self.correct_unasked(row);
+        } else if row.status.is_none() {
+            self.correct_never_responded(row, origin);
+        }
+    }
+
+    /// kubectl has failed, or etcdtop has not asked. That says nothing about the member, even if it has responded
+    /// before.
+    fn correct_unasked(&self, row: &mut MemberView) {
+        row.has_peers = row.id.and_then(|id| self.is_connected(id));
+        if row.has_peers != Some(false) {
             return;
         }
-        if row.status.is_some() {
-            return;
-        }
+        let detail = match &row.detail {
+            Some(detail) if !row.is_password_withheld => detail.to_string(),
+            _ => "not asked".into(),
+        };
+        row.state = MemberState::Unreachable;
+        row.detail = Some(UntrustedText::new(detail + NO_PEERS));
+    }
+
+    fn correct_never_responded(&self, row: &mut MemberView, origin: UrlOrigin) {
         let has_peers = row.id.and_then(|id| self.is_connected(id));
-        let unreached = match row.state {
+        if row.state == MemberState::Hung && has_peers == Some(false) {
+            row.has_peers = has_peers;
+        }
+        let runs_elsewhere = origin == UrlOrigin::Advertised && has_peers == Some(true);
+        let is_unreached = match row.state {
             MemberState::Refused | MemberState::Unreachable => true,
             // Another program listens at its advertised URL.
-            MemberState::Failing | MemberState::Auth => !is_typed && has_peers == Some(true),
+            MemberState::Failing | MemberState::Auth => runs_elsewhere,
             // The endpoints from the command line have no TLS, so etcdtop has no certificates for the
             // advertised URL.
-            MemberState::Tls => !is_typed && !self.only_tls && has_peers == Some(true),
+            MemberState::Tls => runs_elsewhere && !self.only_tls,
             _ => false,
         };
-        if !unreached {
-            if row.state == MemberState::Hung && has_peers == Some(false) {
-                row.has_peers = has_peers;
-            }
+        if !is_unreached {
             return;
         }
         row.has_peers = has_peers;
-        let more = match row.has_peers {
-            Some(true) => "",
-            Some(false) => NO_PEERS,
-            None if is_typed => "",
-            None => " (its advertised URL; for a tunnel, use --endpoints)",
-        };
-        // While the cluster works, a failing advertised URL proves nothing.
-        if row.has_peers.unwrap_or(!is_typed && self.healthy().next().is_some()) {
-            row.state = MemberState::OutOfReach;
+        let mut detail = row.detail.as_ref().map(ToString::to_string).unwrap_or_default();
+        match (has_peers, origin) {
+            (Some(true), _) => row.state = MemberState::OutOfReach,
+            (Some(false), _) => detail.push_str(NO_PEERS),
+            (None, UrlOrigin::Typed) => {}
+            (None, UrlOrigin::Advertised) => {
+                detail.push_str(" (its advertised URL; for a tunnel, use --endpoints)");
+                // While the cluster works, a failing advertised URL proves nothing.
+                if self.healthy().next().is_some() {
+                    row.state = MemberState::OutOfReach;
+                }
+            }
         }
-        let detail = row.detail.as_ref().map_or_else(String::new, ToString::to_string);
-        row.detail = Some(UntrustedText::new(detail + more));
+        row.detail = Some(UntrustedText::new(detail));
     }
 }
 

@@ -1,4 +1,16 @@
 //! Rules about keys and their writers. They use a watch or a snapshot only if the user has started one.
+//!
+//! Each of these is a note:
+//! - A writer, or else a resource, has more than half of the writes (at least 20/s) or of the bytes (at least
+//!   100 KiB/s). Events and leases of Kubernetes are expected there.
+//! - Writers overwrite each other in a key. This fight replaces the note about such a writer.
+//! - During NOSPACE, a writer has written more than half of the kept bytes.
+//! - Events are more than 40% of the writes or of the data.
+//! - A resource has more than 100 MiB. Above 1 GiB it is a warning.
+//! - 1,000 or more leases have no key.
+//!
+//! Example: an operator makes 300 of 400 writes/s. The note names it, and says to stop it if it is in a loop.
+//! The kubelet would be named only above 80%, and never be stopped.
 
 use std::time::Duration;
 
@@ -47,6 +59,16 @@ const MAX_FIGHTS: usize = 3;
 
 type Measure = fn(&WriteCounts) -> u64;
 
+/// The verbs of a line with the name of a writer, and of one without it.
+#[derive(Clone, Copy)]
+struct WriteVerbs {
+    makes: &'static str,
+    go: &'static str,
+}
+
+const PRESENT: WriteVerbs = WriteVerbs { makes: "makes", go: "go" };
+const PAST: WriteVerbs = WriteVerbs { makes: "wrote", go: "went" };
+
 /// The writer, or else the resource, that has more than half of the writes or bytes.
 struct TopWriter<'a> {
     writer: Option<&'a WriterName>,
@@ -58,36 +80,71 @@ struct TopWriter<'a> {
 
 impl<'a> TopWriter<'a> {
     fn find(report: &'a WriteReport, measure: Measure) -> Option<Self> {
-        let writers = report.writers.iter().map(|(writer, counts)| (Some(writer), &writer.resource, counts));
-        // Kubernetes often only reacts to the writes of another client.
-        // So its parts are named alone only above 80%.
-        let writers = writers.filter(|(writer, _, counts)| {
-            !writer.is_some_and(|writer| is_control_plane(writer.manager.raw()))
-                || share(measure(counts), measure(&report.total)) > 0.8
-        });
+        let mut top = Self::find_writer(report, measure).or_else(|| Self::find_resource(report, measure))?;
+        top.hot_group = top.find_hot_group(report, measure);
+        Some(top)
+    }
+
+    fn find_writer(report: &'a WriteReport, measure: Measure) -> Option<Self> {
+        let total = measure(&report.total);
+        for (writer, counts) in &report.writers {
+            // Kubernetes often only reacts to the writes of another client.
+            // So its parts are named alone only above 80%.
+            let can_be_named = !is_control_plane(writer.manager.raw()) || share(measure(counts), total) > 0.8;
+            if can_be_named && measure(counts) > total / 2 {
+                return Some(Self { writer: Some(writer), resource: &writer.resource, counts, hot_group: None });
+            }
+        }
+        None
+    }
+
+    fn find_resource(report: &'a WriteReport, measure: Measure) -> Option<Self> {
+        let half = measure(&report.total) / 2;
         let level = KeyLevel::from_sums(b"", &report.groups, &report.total);
-        let resources = level.rows(&report.groups).map(|(group, counts)| (None, group, counts));
-        let (writer, resource, counts) =
-            writers.chain(resources).find(|(.., counts)| measure(counts) > measure(&report.total) / 2)?;
+        let (resource, counts) = level.rows(&report.groups).find(|(_, counts)| measure(counts) > half)?;
+        Some(Self { writer: None, resource, counts, hot_group: None })
+    }
+
+    fn find_hot_group(&self, report: &'a WriteReport, measure: Measure) -> Option<&'a KeyGroup> {
+        if !self.resource.is_prefix {
+            return None;
+        }
+        let (_, all) = report.groups.iter().find(|(group, _)| group == self.resource)?;
         // Groups have no sums by writer.
         // So all writes of the resource outside the group count as writes of the culprit.
-        let all = report.groups.iter().find(|(group, _)| group == resource).map(|(_, all)| measure(all));
-        let hot = report.groups.iter().filter(|(group, part)| {
-            resource.is_prefix
-                && group != resource
-                && group.path.starts_with(&resource.path)
-                && all.is_some_and(|all| all.saturating_sub(measure(part)) <= measure(counts) / 5)
-        });
-        let hot = hot.max_by_key(|(group, _)| group.path.len());
-        Some(Self { writer, resource, counts, hot_group: hot.map(|(group, _)| group) })
+        let max_outside = measure(self.counts) / 5;
+        let (deepest, _) = report
+            .groups
+            .iter()
+            .filter(|(group, _)| group != self.resource && group.path.starts_with(&self.resource.path))
+            .filter(|(_, inside)| measure(all).saturating_sub(measure(inside)) <= max_outside)
+            .max_by_key(|(group, _)| group.path.len())?;
+        Some(deepest)
+    }
+
+    /// Returns whether a cluster of Kubernetes usually has these writes. Events have a rule of their own.
+    fn is_expected(&self) -> bool {
+        match self.name() {
+            Some(name) => name == "kubelet" && is_resource(self.resource, "leases"),
+            None => is_resource(self.resource, "events") || is_resource(self.resource, "leases"),
+        }
+    }
+
+    fn takes_part_in_fight(&self, key: &KeyGroup, counts: &WriteCounts) -> bool {
+        if self.writer.is_none() {
+            return self.hot_group == Some(key);
+        }
+        let is_rival = counts.rivals().iter().any(|rival| Some(rival.raw()) == self.name());
+        is_rival && key.path.starts_with(&self.resource.path)
     }
 
     fn name(&self) -> Option<&'a str> {
         self.writer?.known_manager().map(UntrustedText::raw)
     }
 
-    /// `part` is a text such as `72% of the writes`. The verbs are for a line with and without a name.
-    fn describe(&self, part: &str, [makes, go]: [&str; 2]) -> String {
+    /// `part` is a text such as `72% of the writes`.
+    fn describe(&self, part: &str, verbs: WriteVerbs) -> String {
+        let WriteVerbs { makes, go } = verbs;
         let mut target = shortened(&self.resource.label(), MAX_LABEL);
         if let Some(group) = self.hot_group {
             let label = shortened(&group.label_below(&self.resource.path), MAX_LABEL);
@@ -170,44 +227,47 @@ fn writers_fight(input: &Evidence<'_>, found: &mut FindingCollector) {
 /// Returns the largest fight of a culprit, if fights explain at least a quarter of what it writes.
 /// To stop only one side would be wrong advice. But a small fight must not hide a loop on other keys.
 fn fight_of<'a>(report: &'a WriteReport, culprit: &TopWriter<'_>) -> Option<&'a (KeyGroup, WriteCounts)> {
-    let own = fights(report).filter(|(key, counts)| {
-        let is_rival = counts.rivals().iter().any(|rival| Some(rival.raw()) == culprit.name());
-        is_rival && key.path.starts_with(&culprit.resource.path)
-            || culprit.writer.is_none() && culprit.hot_group == Some(key)
-    });
-    let own = own.collect_vec();
+    let own = fights(report).filter(|(key, counts)| culprit.takes_part_in_fight(key, counts)).collect_vec();
     let weight = own.iter().map(|(_, counts)| counts.weight()).fold(0, u64::saturating_add);
     if weight >= culprit.counts.weight() / 4 { own.first().copied() } else { None }
 }
 
 fn dominant_writer(input: &Evidence<'_>, found: &mut FindingCollector) {
     let Some(report) = input.current_writes() else { return };
-    let by_count = TopWriter::find(report, WriteCounts::writes)
-        .and_then(|culprit| Some((describe_share(report, culprit.counts.writes(), 0.5)?, culprit)));
-    // One large write is not a loop.
-    let by_bytes = TopWriter::find(report, |counts| counts.bytes.0)
-        .filter(|c| c.counts.writes() > 1 && report.rate(c.counts.bytes.0) >= MIN_BYTE_RATE)
-        .map(|culprit| {
-            let part = percent(share(culprit.counts.bytes.0, report.total.bytes.0));
-            let bound = report.rate_qualifier();
-            (format!("{part} of the bytes ({bound}{}/s)", report.byte_rate(culprit.counts)), culprit)
-        });
-    let culprits = by_count
-        .into_iter()
-        .chain(by_bytes)
-        .dedup_by(|a, b| a.1.resource == b.1.resource && a.1.name() == b.1.name());
-    for (position, (part, culprit)) in culprits.enumerate() {
-        // Events have a rule of their own.
-        let is_expected = match culprit.name() {
-            Some(name) => name == "kubelet" && is_resource(culprit.resource, "leases"),
-            None => is_resource(culprit.resource, "events") || is_resource(culprit.resource, "leases"),
-        };
-        if !is_expected && fight_of(report, &culprit).is_none() {
-            let next = culprit.next_step("read its log, and stop it if it is in a loop");
-            found.add(Severity::Note, None, culprit.describe(&part, ["makes", "go"]), next).key.subject =
-                (position > 0).then(|| "bytes".into());
+    let mut tops = Vec::new();
+    tops.extend(top_by_count(report));
+    tops.extend(top_by_bytes(report));
+    tops.dedup_by(|(a, _), (b, _)| a.resource == b.resource && a.name() == b.name());
+    for (position, (top, part)) in tops.iter().enumerate() {
+        if top.is_expected() || fight_of(report, top).is_some() {
+            continue;
+        }
+        let next = top.next_step("read its log, and stop it if it is in a loop");
+        let finding = found.add(Severity::Note, None, top.describe(part, PRESENT), next);
+        if position > 0 {
+            finding.key.subject = Some("bytes".into());
         }
     }
+}
+
+/// Returns the top writer, with its share of the writes in words.
+fn top_by_count(report: &WriteReport) -> Option<(TopWriter<'_>, String)> {
+    let top = TopWriter::find(report, WriteCounts::writes)?;
+    let part = describe_share(report, top.counts.writes(), 0.5)?;
+    Some((top, part))
+}
+
+/// Returns the top writer, with its share of the bytes in words.
+fn top_by_bytes(report: &WriteReport) -> Option<(TopWriter<'_>, String)> {
+    let top = TopWriter::find(report, |counts| counts.bytes.0)?;
+    // One large write is not a loop.
+    let is_loop = top.counts.writes() > 1 && report.rate(top.counts.bytes.0) >= MIN_BYTE_RATE;
+    if !is_loop {
+        return None;
+    }
+    let percent = percent(share(top.counts.bytes.0, report.total.bytes.0));
+    let part = format!("{percent} of the bytes ({}{}/s)", report.rate_qualifier(), report.byte_rate(top.counts));
+    Some((top, part))
 }
 
 fn filled_by_writer(input: &Evidence<'_>, found: &mut FindingCollector) {
@@ -220,7 +280,7 @@ fn filled_by_writer(input: &Evidence<'_>, found: &mut FindingCollector) {
     let size = culprit.counts.bytes;
     let part = percent(size.share_of(report.total.bytes));
     let part = format!("{part} of the kept bytes ({size}){}", measured(input, report.at));
-    let mut line = culprit.describe(&part, ["wrote", "went"]);
+    let mut line = culprit.describe(&part, PAST);
     let mut next =
         culprit.next_step("read its log, and if it is in a loop, stop it before you disarm the alarm");
     if let Some((key, counts)) = fight_of(report, &culprit) {
@@ -231,6 +291,7 @@ fn filled_by_writer(input: &Evidence<'_>, found: &mut FindingCollector) {
 }
 
 const MAX_EVENT_SHARE: f64 = 0.4;
+const MIN_EVENT_SIZE: Bytes = Bytes(10 << 20);
 const RESOURCE_NOTE: Bytes = Bytes(100 << 20);
 const RESOURCE_WARNING: Bytes = Bytes(1 << 30);
 const MIN_UNUSED_LEASES: u64 = 1_000;
@@ -242,22 +303,32 @@ fn key_usage(input: &Evidence<'_>, found: &mut FindingCollector) {
 }
 
 fn many_events(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let of_writes = input.current_writes().and_then(|report| {
-        let (_, counts) = report.groups.iter().find(|(group, _)| is_resource(group, "events"))?;
-        describe_share(report, counts.writes(), MAX_EVENT_SHARE)
-    });
-    let of_data = input.current_sizes().and_then(|sizes| {
-        let size = sizes.groups.iter().find(|(group, _)| is_resource(group, "events"))?.1.all();
-        let part = size.share_of(sizes.total.all());
-        (part > MAX_EVENT_SHARE && size >= Bytes(10 << 20))
-            .then(|| format!("{} of the data: {size}{}", percent(part), measured(input, sizes.at)))
-    });
-    let parts: Vec<_> = of_writes.into_iter().chain(of_data).collect();
-    if !parts.is_empty() {
-        let line = format!("events are {}", parts.join(" and "));
-        let next = NextStep::shell("find the source of the events", "kubectl events --all-namespaces");
-        found.add(Severity::Note, None, line, next);
+    let mut parts = Vec::new();
+    parts.extend(describe_event_writes(input));
+    parts.extend(describe_event_data(input));
+    if parts.is_empty() {
+        return;
     }
+    let line = format!("events are {}", parts.join(" and "));
+    let next = NextStep::shell("find the source of the events", "kubectl events --all-namespaces");
+    found.add(Severity::Note, None, line, next);
+}
+
+fn describe_event_writes(input: &Evidence<'_>) -> Option<String> {
+    let report = input.current_writes()?;
+    let (_, counts) = report.groups.iter().find(|(group, _)| is_resource(group, "events"))?;
+    describe_share(report, counts.writes(), MAX_EVENT_SHARE)
+}
+
+fn describe_event_data(input: &Evidence<'_>) -> Option<String> {
+    let sizes = input.current_sizes()?;
+    let (_, events) = sizes.groups.iter().find(|(group, _)| is_resource(group, "events"))?;
+    let size = events.all();
+    let part = size.share_of(sizes.total.all());
+    if part > MAX_EVENT_SHARE && size >= MIN_EVENT_SIZE {
+        return Some(format!("{} of the data: {size}{}", percent(part), measured(input, sizes.at)));
+    }
+    None
 }
 
 fn large_resource(input: &Evidence<'_>, found: &mut FindingCollector) {
@@ -306,6 +377,8 @@ fn is_resource(group: &KeyGroup, name: &str) -> bool {
 fn describe_share(report: &WriteReport, writes: u64, min_share: f64) -> Option<String> {
     let part = share(writes, report.total.writes());
     let bound = report.rate_qualifier();
-    (part > min_share && report.rate(writes) >= MIN_RATE)
-        .then(|| format!("{} of the writes ({bound}{}/s)", percent(part), report.format_rate(writes)))
+    if part > min_share && report.rate(writes) >= MIN_RATE {
+        return Some(format!("{} of the writes ({bound}{}/s)", percent(part), report.format_rate(writes)));
+    }
+    None
 }

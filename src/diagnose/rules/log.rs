@@ -1,4 +1,7 @@
 //! The rule about the log of a member, or about a log that the user has named.
+//!
+//! Each known cause gives one finding, and all unknown warnings share one note. `diagnose/log.rs` decides which
+//! lines count, and how severe they are. If all members have the same problem, they share its finding.
 
 use std::time::Duration;
 
@@ -51,9 +54,8 @@ fn add_cause(
     let groups = groups.as_slice();
     let Some(severity) = log.severity(cause, groups) else { return };
     let tally: Tally = groups.iter().map(RecentGroup::tally).sum();
-    let amount = (tally.count > 1 || tally.worst > Some(Duration::ZERO)).then(|| tally.to_string());
-    let details = [log.subject(groups), amount.clone()];
-    let details = details.into_iter().flatten().join("; ");
+    let amount = describe_amount(tally);
+    let details = log.subject(groups).iter().chain(&amount).join("; ");
     let statement = if details.is_empty() {
         log.headline(cause)
     } else {
@@ -78,10 +80,17 @@ fn add_cause(
         f.pane = Pane::Clients(ClientOrder::Traffic);
     }
     f.peers = groups.iter().filter_map(|recent| recent.group.peer).unique().map(MemberKey::Id).collect();
-    f.extend_evidence(
-        tally.first_at.zip(tally.last_at).map(|(first, last)| format!("from {first:.0} to {last:.0}")),
-    );
+    if let Some(first) = tally.first_at
+        && let Some(last) = tally.last_at
+    {
+        f.add_evidence(format!("from {first:.0} to {last:.0}"));
+    }
     f.extend_evidence(log.describe(groups));
+}
+
+/// Returns `None` for a single line without a duration.
+fn describe_amount(tally: Tally) -> Option<String> {
+    if tally.count > 1 || tally.worst > Some(Duration::ZERO) { Some(tally.to_string()) } else { None }
 }
 
 fn layer_of(cause: Cause) -> Option<Layer> {
@@ -95,8 +104,10 @@ fn layer_of(cause: Cause) -> Option<Layer> {
         | Cause::Killed
         | Cause::StartTimesOut => Layer::Raft,
         Cause::SlowReads | Cause::SlowRequests | Cause::RequestsTimeOut => Layer::Requests,
-        _ if matches!(cause.row().kind, CauseKind::Exit | CauseKind::Join) => Layer::Process,
-        _ => return None,
+        other => match other.row().kind {
+            CauseKind::Exit | CauseKind::Join => Layer::Process,
+            _ => return None,
+        },
     })
 }
 

@@ -1,4 +1,11 @@
 //! Rules about certificates.
+//!
+//! A certificate or a CA is a warning in its last 30 days, and critical in its last 7 days or when it has expired.
+//! A certificate with a short life is a warning only in the last quarter of it, and critical in the last tenth.
+//! A member that responds, but fails new TLS connections, is critical.
+//!
+//! Example: a certificate has 20 days left. If it was issued for a year, that is a warning. If it was issued for
+//! 60 days, it is no finding.
 
 use std::time::Duration;
 
@@ -85,8 +92,15 @@ fn expiry(input: &Evidence<'_>, not_before: Option<Timestamp>, not_after: Timest
     }
     let left = time_between(input.view.at, not_after);
     let life = not_before.map_or(Duration::MAX, |start| time_between(start, not_after));
-    let limits = [(Severity::Critical, WEEK.min(life / 10)), (Severity::Warning, EXPIRES_SOON.min(life / 4))];
-    let (severity, limit) = limits.into_iter().find(|(_, limit)| left < *limit)?;
+    let critical_limit = WEEK.min(life / 10);
+    let warning_limit = EXPIRES_SOON.min(life / 4);
+    let (severity, limit) = if left < critical_limit {
+        (Severity::Critical, critical_limit)
+    } else if left < warning_limit {
+        (Severity::Warning, warning_limit)
+    } else {
+        return None;
+    };
     Some(Expiry {
         severity,
         words: sentence!("expires in {}", Part::VALUE),
@@ -107,8 +121,14 @@ fn is_expiry_common(input: &Evidence<'_>) -> bool {
 
 fn certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
     certificate_files(input, found);
-    let known = input.view.members.iter().filter_map(|m| Some((m, m.certificate.as_ref()?)));
-    for (m, certificate) in known.clone() {
+    server_certificates(input, found);
+    authorities(input, found);
+    found.join_common(input.view);
+}
+
+fn server_certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
+    for m in &input.view.members {
+        let Some(certificate) = &m.certificate else { continue };
         let Some(end) = expiry(input, certificate.not_before, certificate.not_after) else {
             continue;
         };
@@ -122,8 +142,12 @@ fn certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
         f.settings.push("cert-file".into());
         f.add_evidence(format!("{}: valid until {}", certificate.subject, certificate.not_after));
     }
+}
+
+fn authorities(input: &Evidence<'_>, found: &mut FindingCollector) {
+    let of_servers = input.view.members.iter().filter_map(|m| m.certificate.as_ref()?.authority.as_ref());
     let of_peers = input.view.local_etcd.as_ref().and_then(|etcd| etcd.peering.authority.as_ref());
-    for authority in known.clone().filter_map(|(_, c)| c.authority.as_ref()).chain(of_peers).unique() {
+    for authority in of_servers.chain(of_peers).unique() {
         let Some(end) = expiry(input, None, authority.not_after) else { continue };
         let name = format!("the CA certificate {}", authority.subject);
         let next = NextStep::from("add a new CA to the trusted CA files of members and clients")
@@ -138,11 +162,15 @@ fn certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
             f.kind = FindingKind::ExpiredAuthority;
             f.cause = Some(Cause::PeerCertificateInvalid);
         }
-        let signed = known.clone().filter(|(_, c)| c.authority.as_ref() == Some(authority));
-        f.extend_evidence(signed.map(|(m, c)| sentence!("{}: {}", m, &c.subject)));
+        for m in &input.view.members {
+            if let Some(certificate) = &m.certificate
+                && certificate.authority.as_ref() == Some(authority)
+            {
+                f.add_evidence(sentence!("{}: {}", m, &certificate.subject));
+            }
+        }
         f.add_evidence(format!("valid until {}", authority.not_after));
     }
-    found.join_common(input.view);
 }
 
 fn handshakes(input: &Evidence<'_>, found: &mut FindingCollector) {

@@ -1,4 +1,15 @@
-//! The one rule about all signals.
+//! The one rule about all signals. `readings/judge.rs` decides whether a value is unusual, and how severe that is.
+//!
+//! - A warning or a critical value is a finding. A note is one only if its signal has no warning limit, and has its
+//!   own step.
+//! - All members share one finding for each signal and method. It names only the members with the highest severity.
+//!   Problems that have ended share another one.
+//! - For slow links, the finding names the member that all of them have in common.
+//! - If the worst slow disk is that of the leader, and a healthy voter has a good one, the first step moves the leader.
+//!
+//! Example: fsync is critical on m1, and a warning on m2. There is one finding, which is critical and names only m1.
+
+use std::collections::BTreeMap;
 
 use itertools::Itertools;
 
@@ -30,14 +41,18 @@ pub const RULES: &[Rule] = &[Rule {
 
 const MAX_CALLS: usize = 3;
 
-/// All members share one finding for each signal, and for each method.
 fn unusual_signals(input: &Evidence<'_>, found: &mut FindingCollector) {
     for readings in input.signals.chunk_by(|a, b| a.signal.name == b.signal.name) {
-        let unusual = readings.iter().filter_map(|reading| Some((reading, reading.problem.as_ref()?)));
-        let groups = unusual.filter(|(reading, problem)| needs_action(reading, problem)).into_group_map_by(
-            |(reading, problem)| (problem.life.stage == LifeStage::Ended, method_of(reading)),
-        );
-        for (_, group) in groups.into_iter().sorted_by_key(|(key, _)| *key) {
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for reading in readings {
+            if let Some(problem) = &reading.problem
+                && needs_action(reading, problem)
+            {
+                let has_ended = problem.life.stage == LifeStage::Ended;
+                groups.entry((has_ended, method_of(reading))).or_default().push((reading, problem));
+            }
+        }
+        for group in groups.into_values() {
             // The line has only the worst value, so a member with 14 ms must not stand beside one with a
             // stall.
             let mut worst = group
@@ -86,9 +101,11 @@ impl Blame {
         let mut ends = members.iter().chain(&peers).unique().cloned().collect_vec();
         // Only the links of the leader carry data.
         // If one of them breaks, its others work, so the trouble is at the other end.
-        ends.sort_by_key(|key| {
-            worst.signal.is_of_link() && Some(key) == view.leader.map(MemberKey::Id).as_ref()
-        });
+        if worst.signal.is_of_link()
+            && let Some(leader) = view.leader
+        {
+            ends.sort_by_key(|key| *key == MemberKey::Id(leader));
+        }
         let Some(common) = ends.iter().position(|key| is_common_end(readings, key)) else {
             return Self { members, subject: "a peer".into(), peers };
         };
@@ -110,37 +127,33 @@ impl Blame {
 }
 
 /// The readings of `group` have the same signal and severity, and the highest is first.
-fn add(
-    input: &Evidence<'_>,
-    group: &[(&Reading, &SignalProblem)],
-    found: &mut FindingCollector,
-) -> Option<()> {
+fn add(input: &Evidence<'_>, group: &[(&Reading, &SignalProblem)], found: &mut FindingCollector) {
     let view = input.view;
-    let &(worst, problem) = group.first()?;
+    let Some(&(worst, problem)) = group.first() else { return };
     let signal = worst.signal;
     let severity = problem.severity;
+    let is_problem = severity > Severity::Note;
     let readings = group.iter().map(|(reading, _)| *reading).collect_vec();
     let blame = Blame::new(view, &readings);
-    let first = blame.members[0].find(view)?;
-    let is_slow_leader = severity > Severity::Note
-        && signal.layer == Layer::Disk
-        && first.id == view.leader
-        && view.voter_count() > 1;
+    let Some(first) = blame.members[0].find(view) else { return };
+
     let mut line = worst.statement(view, &blame.subject, blame.place(view, signal));
-    if is_slow_leader && blame.members.len() == 1 {
-        line.push("; it is the leader");
-    }
-    let is_high = severity > Severity::Note || !worst.is_compared();
-    let next = match faster_voter(input) {
-        Some(other) if is_slow_leader => {
-            let text = sentence!("move the leader to {}: its disk is faster", other);
-            NextStep::with_action(text, Action::MoveLeader(other.argument())).then(worst.next_step(view))
+    let mut next = worst.next_step(view);
+    if is_problem && signal.layer == Layer::Disk && first.id == view.leader && view.voter_count() > 1 {
+        if blame.members.len() == 1 {
+            line.push("; it is the leader");
         }
-        _ => worst.next_step(view),
-    };
-    let is_of_one_member = blame.members.len() == 1 && !signal.is_of_cluster() && severity > Severity::Note;
+        if let Some(other) = faster_voter(input) {
+            let text = sentence!("move the leader to {}: its disk is faster", other);
+            next = NextStep::with_action(text, Action::MoveLeader(other.argument())).then(next);
+        }
+    }
+    let is_of_one_member = is_problem && blame.members.len() == 1 && !signal.is_of_cluster();
     let f = found.add(severity, if is_of_one_member { first.id } else { None }, line, next);
-    f.key.subject = Some([Some(signal.name), method_of(worst)].into_iter().flatten().join(" "));
+    f.key.subject = Some(match method_of(worst) {
+        Some(method) => format!("{} {method}", signal.name),
+        None => signal.name.to_owned(),
+    });
     f.signal = Some((signal.name, method_of(worst).map(str::to_owned)));
     f.members = blame.members;
     f.peers = blame.peers;
@@ -150,12 +163,10 @@ fn add(
     f.layer = Some(signal.layer);
     // Memory stays high for hours after large writes. It is a warning when it gets near its limit.
     f.can_wait = severity == Severity::Note && signal.layer == Layer::Memory;
-    let limit = (!worst.is_compared()).then(|| signal.limits.of(severity));
+    let limit = if worst.is_compared() { None } else { Some(signal.limits.of(severity)) };
     f.measurement = Some(Measurement::new(worst.number(), limit, signal.unit));
     add_past(view, group, f);
-    // A value that is only worth a note proves no cause of a problem.
-    let explains_up_to = if severity > Severity::Note { Severity::Critical } else { Severity::Note };
-    f.explains_up_to = (is_high && signal.can_delay).then_some(explains_up_to);
+    f.explains_up_to = max_explained_severity(worst, severity);
     if signal.name == names::STARTS
         && let Some(log) = JudgedLog::from_member(input, first)
     {
@@ -165,26 +176,41 @@ fn add(
         f.evidence = readings.iter().map(|r| r.describe_with_member(view)).collect();
     }
     f.add_evidence(format!("{}: {}", signal.source, signal.describe_limits()));
-    if is_high && matches!(signal.layer, Layer::Cpu | Layer::Load) {
+    if is_high(worst, severity) && matches!(signal.layer, Layer::Cpu | Layer::Load) {
         add_busiest_calls(input, f);
     }
-    Some(())
+}
+
+/// Returns false for a note about a value that is only higher than other values.
+fn is_high(reading: &Reading, severity: Severity) -> bool {
+    severity > Severity::Note || !reading.is_compared()
+}
+
+fn max_explained_severity(reading: &Reading, severity: Severity) -> Option<Severity> {
+    if !reading.signal.can_delay || !is_high(reading, severity) {
+        return None;
+    }
+    // A value that is only worth a note proves no cause of a problem.
+    Some(if severity > Severity::Note { Severity::Critical } else { Severity::Note })
 }
 
 /// Adds the times and the peak. The member with the highest peak may not be the worst one now.
-fn add_past(view: &ClusterView, group: &[(&Reading, &SignalProblem)], finding: &mut Finding) -> Option<()> {
+fn add_past(view: &ClusterView, group: &[(&Reading, &SignalProblem)], finding: &mut Finding) {
     let peaks = group.iter().filter_map(|(reading, problem)| Some((*reading, problem.peak?)));
     let (readings, peaks): (Vec<_>, Vec<_>) =
         peaks.sorted_by(|a, b| b.1.number.total_cmp(&a.1.number)).unzip();
-    let (highest, peak) = readings.first().zip(peaks.first())?;
+    let Some((highest, peak)) = readings.first().zip(peaks.first()) else { return };
     let blame = Blame::new(view, &readings);
     finding.past_statement = highest.past_statement(*peak, &blame.subject);
     if let Some(place) = blame.place(view, highest.signal) {
         finding.past_statement.push(Part::Place(place));
     }
-    finding.measurement.as_mut()?.peak = peak.number;
-    finding.life = group.iter().map(|(_, problem)| &problem.life).max_by_key(|life| life.last_at())?.clone();
-    Some(())
+    if let Some(measurement) = &mut finding.measurement {
+        measurement.peak = peak.number;
+    }
+    if let Some((_, latest)) = group.iter().max_by_key(|(_, problem)| problem.life.last_at()) {
+        finding.life = latest.life.clone();
+    }
 }
 
 fn is_common_end(readings: &[&Reading], key: &MemberKey) -> bool {
@@ -213,7 +239,10 @@ fn faster_voter<'a>(input: &Evidence<'a>) -> Option<&'a MemberView> {
         Some((own.map(Reading::severity).max()?, m))
     });
     let (severity, fastest) = measured.min_by_key(|(severity, _)| *severity)?;
-    (severity <= Some(Severity::Note)).then_some(fastest)
+    if severity > Some(Severity::Note) {
+        return None;
+    }
+    Some(fastest)
 }
 
 /// Returns the readings that can show the end of a finding.
@@ -243,16 +272,19 @@ fn is_hidden(finding: &Finding, input: &Evidence<'_>) -> bool {
 
 /// Another member is worse, or the value has too few samples now.
 fn is_still_high(reading: &Reading, severity: Severity) -> bool {
-    let least = severity.min(Severity::Warning);
-    match &reading.problem {
-        _ if reading.is_since_start => false,
-        Some(problem) if problem.life.is_lasting() && problem.severity >= least => true,
-        _ => {
-            (reading.signal.is_latency() || reading.signal.is_ratio())
-                && !matches!(reading.subject, Subject::Peer(_))
-                && reading.signal.limits.severity(reading.number()) >= Some(least)
-        }
+    if reading.is_since_start {
+        return false;
     }
+    let least = severity.min(Severity::Warning);
+    if reading.problem.as_ref().is_some_and(|problem| problem.life.is_lasting() && problem.severity >= least) {
+        return true;
+    }
+    let signal = reading.signal;
+    let needs_samples = signal.is_latency() || signal.is_ratio();
+    if !needs_samples || matches!(reading.subject, Subject::Peer(_)) {
+        return false;
+    }
+    signal.limits.severity(reading.number()) >= Some(least)
 }
 
 fn is_measured(finding: &Finding, input: &Evidence<'_>) -> bool {
@@ -262,9 +294,13 @@ fn is_measured(finding: &Finding, input: &Evidence<'_>) -> bool {
 
 /// etcd counts a call when it ends, so a disk that has stopped shows no slow call.
 fn may_be_stalled(reading: &Reading, input: &Evidence<'_>) -> bool {
+    if !reading.signal.is_latency() {
+        return false;
+    }
     let Some(m) = reading.member.find(input.view) else { return false };
+    if !m.state.is_healthy() {
+        return true;
+    }
     let has_waiting_writes = m.metrics.as_ref().is_some_and(|sample| sample.proposals_pending > Some(0));
-    reading.signal.is_latency()
-        && (!m.state.is_healthy()
-            || reading.now.is_none() && has_waiting_writes && reading.signal.layer == Layer::Disk)
+    reading.signal.layer == Layer::Disk && reading.now.is_none() && has_waiting_writes
 }

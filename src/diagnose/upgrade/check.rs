@@ -45,7 +45,8 @@ impl UpgradeCheck {
         line: String,
         next: impl Into<NextStep>,
     ) -> &mut UpgradeFinding {
-        let (kind, next) = (FindingKind::Other, next.into());
+        let kind = FindingKind::Other;
+        let next = next.into();
         self.findings.push(UpgradeFinding { name, kind, severity, line, evidence: Vec::new(), next });
         let last = self.findings.len() - 1;
         &mut self.findings[last]

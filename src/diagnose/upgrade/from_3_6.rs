@@ -44,6 +44,9 @@ fn old_entries(m: &MemberView, evidence: &UpgradeEvidence) -> OldEntries {
 pub(super) fn check_wal(view: &ClusterView, evidence: &UpgradeEvidence) -> Option<UpgradeCheck> {
     let mut check = UpgradeCheck::new("wal", "entries of 3.5 that 3.7 would have to replay");
     let members = view.members.iter().filter(|m| m.listed && minor_of(m) == Some(V3_6)).collect_vec();
+    if members.is_empty() {
+        return None;
+    }
     // All members get the same entries, so the cure is also for those whose WAL was not read.
     let suspects = members.iter().copied().filter(|m| old_entries(m, evidence) != OldEntries::None);
     let cure = format!(
@@ -67,10 +70,10 @@ pub(super) fn check_wal(view: &ClusterView, evidence: &UpgradeEvidence) -> Optio
              run 3.5, run upgrade-check on each host, or {cure}"
         ));
     }
-    (!members.is_empty()).then_some(check)
+    Some(check)
 }
 
 fn labels_with(members: &[&MemberView], evidence: &UpgradeEvidence, state: OldEntries) -> Option<Part> {
     let labels = Part::members(members.iter().copied().filter(|m| old_entries(m, evidence) == state));
-    (!labels.is_empty()).then_some(labels)
+    if labels.is_empty() { None } else { Some(labels) }
 }

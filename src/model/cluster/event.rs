@@ -1,4 +1,10 @@
 //! Timeline events, computed from two consecutive cluster views.
+//!
+//! The events are in this order: the verdict, the leader, the member list, each member, the alarms.
+//! New data is not a change: the first member list is one event, and the first state of a member is none.
+//!
+//! Example: the leader m1 stops, and m2 is elected before the next poll. The events are "DEGRADED", "m2 leads", and
+//! "m1 refuses connections".
 
 use jiff::Timestamp;
 
@@ -33,62 +39,93 @@ pub enum EventKind {
 
 /// Returns the changes from `before` to `after`, the verdict first. `verdicts` belong to the two views.
 pub fn diff_views(before: &ClusterView, after: &ClusterView, verdicts: (&Verdict, &Verdict)) -> Vec<Event> {
-    let mut events = EventList { at: after.at, events: Vec::new() };
-    // Before the first member list, new data is not a change of the cluster.
+    let mut list = EventList { at: after.at, events: Vec::new() };
     if before.member_count() > 0 {
-        leader_change(before, after, &mut events);
-        membership(before, after, &mut events);
-    } else if let Some(id) = after.cluster_id
-        && after.member_count() > 0
-    {
-        let leader =
-            after.leader.map_or_else(Sentence::default, |id| sentence!(", {} leads", after.named(id)));
-        let term = after.term.map_or_else(String::new, |t| format!(", term {}", t.0));
-        let count = after.member_count();
-        let members = if count == 1 { "member" } else { "members" };
-        let line = sentence!("found {count} {members}{}{term}", &leader)
-            .with_detail(", ", sentence!("cluster {id}"));
-        events.push(Severity::Note, EventKind::Membership, None, line);
+        leader_change(before, after, &mut list);
+        membership(before, after, &mut list);
+    } else {
+        first_member_list(after, &mut list);
     }
     for m in &after.members {
         let Some(old) = find_same(before, m) else { continue };
-        // With metrics, the result of a defragmentation is an event of its own.
-        let is_defragmented =
-            old.state == MemberState::Defragmenting && m.state.is_healthy() && m.metrics.is_some();
-        if old.state != m.state && old.state != MemberState::Connecting && !after.is_gap() && !is_defragmented
-        {
-            events.push(state_severity(m.state), EventKind::Member, m.id, state_line(old, m));
+        if is_state_change(old, m) && !after.is_gap() {
+            list.push(state_severity(m.state), EventKind::Member, m.id, state_line(old, m));
         }
-        if let (Some(a), Some(b)) = (&old.status, &m.status)
-            && a.version != b.version
-        {
-            let line = sentence!("{} runs {} (before: {})", m, &b.version, &a.version);
-            events.push(Severity::Note, EventKind::Membership, m.id, line);
-        }
+        version_change(old, m, &mut list);
     }
-    for alarm in after.alarms.iter().filter(|a| !before.alarms.contains(a)) {
-        let line = sentence!("alarm {} raised by {}", alarm.kind.to_string(), after.named(alarm.member));
-        events.push(Severity::Critical, EventKind::Alarm, MemberId::non_zero(alarm.member.0), line);
+    alarm_changes(before, after, &mut list);
+    if is_leader_lost_late(before, after) {
+        list.push(Severity::Critical, EventKind::Leader, None, "no leader".into());
     }
-    for alarm in before.alarms.iter().filter(|a| !after.alarms.contains(a) && !after.is_gap()) {
-        let line = sentence!("alarm {} of {} disarmed", alarm.kind.to_string(), after.named(alarm.member));
-        events.push(Severity::Note, EventKind::Alarm, MemberId::non_zero(alarm.member.0), line);
-    }
-    // With Prometheus, the last member can lose its leader one scrape after the leader has disappeared.
-    let is_leader_lost = after.is_from_prometheus
-        && before.leader.is_none()
-        && before.healthy_count() > 0
-        && after.outage().is_some()
-        && after.has_responses();
-    if is_leader_lost {
-        events.push(Severity::Critical, EventKind::Leader, None, "no leader".into());
-    }
-    let mut events = events.events;
+    let mut events = list.events;
     let (old, new) = verdicts;
     if old.kind != new.kind {
         events.insert(0, verdict_event(after, new, &events));
     }
     events
+}
+
+fn first_member_list(view: &ClusterView, events: &mut EventList) {
+    let Some(id) = view.cluster_id else { return };
+    let mut line = match view.member_count() {
+        0 => return,
+        1 => sentence!("found 1 member"),
+        count => sentence!("found {count} members"),
+    };
+    if let Some(leader) = view.leader {
+        line.push(sentence!(", {} leads", view.named(leader)));
+    }
+    line.push(describe_term(view));
+    events.push(Severity::Note, EventKind::Membership, None, line.with_detail(", ", sentence!("cluster {id}")));
+}
+
+/// Returns a text such as `, term 7`, or an empty one.
+fn describe_term(view: &ClusterView) -> String {
+    match view.term {
+        Some(term) => format!(", term {}", term.0),
+        None => String::new(),
+    }
+}
+
+fn is_state_change(old: &MemberView, now: &MemberView) -> bool {
+    if old.state == now.state || old.state == MemberState::Connecting {
+        return false;
+    }
+    // With metrics, the result of a defragmentation is an event of its own.
+    let has_own_event = old.state == MemberState::Defragmenting && now.state.is_healthy() && now.metrics.is_some();
+    !has_own_event
+}
+
+fn version_change(old: &MemberView, now: &MemberView, events: &mut EventList) {
+    if let Some(old_status) = &old.status
+        && let Some(status) = &now.status
+        && old_status.version != status.version
+    {
+        let line = sentence!("{} runs {} (before: {})", now, &status.version, &old_status.version);
+        events.push(Severity::Note, EventKind::Membership, now.id, line);
+    }
+}
+
+fn alarm_changes(before: &ClusterView, after: &ClusterView, events: &mut EventList) {
+    for alarm in after.alarms.iter().filter(|alarm| !before.alarms.contains(alarm)) {
+        let line = sentence!("alarm {} raised by {}", alarm.kind.to_string(), after.named(alarm.member));
+        events.push(Severity::Critical, EventKind::Alarm, MemberId::non_zero(alarm.member.0), line);
+    }
+    // Without samples, the alarms are unknown and not disarmed.
+    if after.is_gap() {
+        return;
+    }
+    for alarm in before.alarms.iter().filter(|alarm| !after.alarms.contains(alarm)) {
+        let line = sentence!("alarm {} of {} disarmed", alarm.kind.to_string(), after.named(alarm.member));
+        events.push(Severity::Note, EventKind::Alarm, MemberId::non_zero(alarm.member.0), line);
+    }
+}
+
+/// With Prometheus, the last member can lose its leader one scrape after the leader has disappeared.
+fn is_leader_lost_late(before: &ClusterView, after: &ClusterView) -> bool {
+    let had_only_followers = before.leader.is_none() && before.healthy_count() > 0;
+    let reports_no_leader = after.outage().is_some() && after.has_responses();
+    after.is_from_prometheus && had_only_followers && reports_no_leader
 }
 
 /// Returns whether the first event of [`diff_views`] is a new verdict with its reason.
@@ -106,10 +143,12 @@ fn needs_reason(verdict: &Verdict, other_events: &[Event]) -> bool {
 
 fn verdict_event(view: &ClusterView, verdict: &Verdict, other_events: &[Event]) -> Event {
     let Verdict { kind, headline, reason } = verdict;
-    let line = match view.outage() {
-        _ if needs_reason(verdict, other_events) => sentence!("{headline}: {}", reason),
-        Some(outage @ Outage::QuorumLost { .. }) => sentence!("{headline}: {outage}"),
-        _ => headline.into(),
+    let line = if needs_reason(verdict, other_events) {
+        sentence!("{headline}: {}", reason)
+    } else if let Some(outage @ Outage::QuorumLost { .. }) = view.outage() {
+        sentence!("{headline}: {outage}")
+    } else {
+        headline.into()
     };
     Event { at: view.at, severity: kind.severity(), kind: EventKind::Verdict, member: None, line }
 }
@@ -127,32 +166,38 @@ impl EventList {
 }
 
 fn leader_change(before: &ClusterView, after: &ClusterView, events: &mut EventList) {
-    let term = after.term.map_or_else(String::new, |t| format!(", term {}", t.0));
-    match (before.leader, after.leader) {
-        (Some(old), Some(leader)) if old == leader => {
-            if let Some((old_term, _)) = before.term.zip(after.term).filter(|(old, new)| old != new) {
-                let line = sentence!(
-                    "{} is the leader again{term} (before: {})",
-                    after.named(leader),
-                    old_term.0.to_string()
-                );
+    let Some(leader) = after.leader else {
+        if before.leader.is_some() && is_leader_lost(after) {
+            events.push(Severity::Critical, EventKind::Leader, before.leader, "no leader".into());
+        }
+        return;
+    };
+    let name = after.named(leader);
+    let term = describe_term(after);
+    match before.leader {
+        None => events.push(Severity::Note, EventKind::Leader, Some(leader), sentence!("{} leads{term}", name)),
+        Some(old) if old != leader => {
+            let line = sentence!("{} leads{term} (was {})", name, before.named(old));
+            events.push(Severity::Warning, EventKind::Leader, Some(leader), line);
+        }
+        Some(_) => {
+            if let Some(old_term) = before.term
+                && after.term.is_some_and(|new_term| new_term != old_term)
+            {
+                let line = sentence!("{} is the leader again{term} (before: {})", name, old_term.0.to_string());
                 events.push(Severity::Note, EventKind::Leader, Some(leader), line);
             }
         }
-        // Prometheus has not scraped the new leader yet.
-        (_, None) if after.is_from_prometheus && after.outage().is_none() => {}
-        // Without a response, the leader is unknown and not lost.
-        (Some(old), None) if after.has_responses() => {
-            events.push(Severity::Critical, EventKind::Leader, Some(old), "no leader".into());
-        }
-        (old, Some(leader)) => {
-            let was = old.map_or_else(Sentence::default, |id| sentence!(" (was {})", before.named(id)));
-            let severity = if old.is_some() { Severity::Warning } else { Severity::Note };
-            let line = sentence!("{} leads{term}{}", after.named(leader), &was);
-            events.push(severity, EventKind::Leader, Some(leader), line);
-        }
-        (_, None) => {}
     }
+}
+
+/// Returns whether a view without a leader shows that there is none, and not only that it is unknown.
+fn is_leader_lost(view: &ClusterView) -> bool {
+    // Prometheus has not scraped the new leader yet.
+    if view.is_from_prometheus && view.outage().is_none() {
+        return false;
+    }
+    view.has_responses()
 }
 
 fn membership(before: &ClusterView, after: &ClusterView, events: &mut EventList) {
@@ -166,8 +211,14 @@ fn membership(before: &ClusterView, after: &ClusterView, events: &mut EventList)
         events.push(Severity::Note, EventKind::Membership, m.id, line);
     }
     // Only a received member list shows that a member was removed.
-    for m in before.members.iter().filter(|m| m.listed && after.member_count() > 0) {
-        let Some(id) = m.id.filter(|id| !after.member(*id).is_some_and(|now| now.listed)) else { continue };
+    if after.member_count() == 0 {
+        return;
+    }
+    for m in before.members.iter().filter(|m| m.listed) {
+        let Some(id) = m.id else { continue };
+        if after.member(id).is_some_and(|now| now.listed) {
+            continue;
+        }
         let line = sentence!("member {} ({id}) was removed", m);
         events.push(Severity::Note, EventKind::Membership, m.id, line);
     }

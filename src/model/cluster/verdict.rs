@@ -1,4 +1,18 @@
 //! The state of the cluster in one line. It must be right when the cluster is wrong.
+//!
+//! The first case that applies:
+//! 1. Prometheus has no samples: NO DATA.
+//! 2. This host may be cut off from a quorum: NO LEADER, because the quorum may not be lost.
+//! 3. Only the member of this host is polled and is down, but its peers have a leader: DEGRADED.
+//! 4. An outage: UNREACHABLE, QUORUM LOST or NO LEADER.
+//! 5. No member has responded yet: CONNECTING.
+//! 6. An alarm: CORRUPT, or else READ-ONLY.
+//! 7. A member fails, members contradict each other, or the cluster has lost data: DEGRADED.
+//! 8. Only a proxy or a learner was asked: WARNING.
+//! 9. The member list or a member is still missing: CONNECTING.
+//! 10. HEALTHY, also with members that are slow or that only this host cannot reach.
+//!
+//! Example: m3 is down and NOSPACE is raised. The verdict is READ-ONLY (6), and not DEGRADED.
 
 use serde::Serialize;
 
@@ -117,17 +131,12 @@ pub fn assess_cluster(evidence: &ClusterEvidence) -> Verdict {
     if !nospace.is_empty() {
         return Verdict::new(VerdictKind::ReadOnly, no_space_reason(evidence, &nospace));
     }
-    let mut parts = match evidence.blocker() {
-        Some(blocker) => vec![sentence!("the etcd of this host does not start: {blocker}")],
-        None => Vec::from_iter(evidence.alarming_change().map(|change| change.describe().into())),
-    };
-    parts.extend(problems(evidence));
-    // A gRPC proxy beside the members is harmless.
-    let conflicts = evidence.conflicts.iter().filter(|c| !matches!(c, Conflict::Proxy { .. }));
-    parts.extend(conflicts.map(|c| conflict_line(evidence, c)));
-    if !parts.is_empty() {
-        parts.extend(evidence.tolerated_failures().map(|n| tolerated_failures_text(n).into()));
-        return Verdict::new(VerdictKind::Degraded, Sentence::from_clauses(parts));
+    let mut faults = list_faults(evidence);
+    if !faults.is_empty() {
+        if let Some(count) = evidence.tolerated_failures() {
+            faults.push(tolerated_failures_text(count).into());
+        }
+        return Verdict::new(VerdictKind::Degraded, Sentence::from_clauses(faults));
     }
     if let Some(endpoint) = evidence.blocking_proxy() {
         return Verdict::new(VerdictKind::Warning, proxy_line(endpoint));
@@ -140,16 +149,39 @@ pub fn assess_cluster(evidence: &ClusterEvidence) -> Verdict {
     if evidence.voter_count() == 0 || evidence.has_member_in(MemberState::Connecting) {
         return Verdict::new(VerdictKind::Connecting, waiting_for(evidence));
     }
+    Verdict::new(VerdictKind::Healthy, describe_out_of_reach(evidence))
+}
 
-    let out_of_reach = evidence.members.iter().filter(|m| m.state == MemberState::OutOfReach);
-    let (not_asked, hidden): (Vec<_>, Vec<_>) = out_of_reach.partition(|m| m.is_password_withheld);
+/// Returns the reasons for DEGRADED.
+fn list_faults(evidence: &ClusterEvidence) -> Vec<Sentence> {
+    let mut faults = Vec::new();
+    // With a blocker, the responses can come from another etcd, which only looks like a changed cluster.
+    if let Some(blocker) = evidence.blocker() {
+        faults.push(sentence!("the etcd of this host does not start: {blocker}"));
+    } else if let Some(change) = evidence.alarming_change() {
+        faults.push(change.describe().into());
+    }
+    faults.extend(problems(evidence));
+    for conflict in &evidence.conflicts {
+        // A gRPC proxy beside the members is harmless.
+        if !matches!(conflict, Conflict::Proxy { .. }) {
+            faults.push(conflict_line(evidence, conflict));
+        }
+    }
+    faults
+}
+
+fn describe_out_of_reach(view: &ClusterView) -> Sentence {
+    let mut clauses = Vec::new();
+    let hidden = Part::members(view.out_of_reach().filter(|m| !m.is_password_withheld));
     if !hidden.is_empty() {
-        parts.push(sentence!("{} not reachable from this host", Part::members(hidden)));
+        clauses.push(sentence!("{} not reachable from this host", hidden));
     }
+    let not_asked = Part::members(view.not_asked());
     if !not_asked.is_empty() {
-        parts.push(sentence!("{} not asked: {NO_PASSWORD}", Part::members(not_asked)));
+        clauses.push(sentence!("{} not asked: {NO_PASSWORD}", not_asked));
     }
-    Verdict::new(VerdictKind::Healthy, Sentence::from_clauses(parts))
+    Sentence::from_clauses(clauses)
 }
 
 /// Returns a text such as `1 of 3 voters responds, 2 are needed`, with the state of the others.
@@ -183,11 +215,15 @@ fn label_with_detail(m: &MemberView) -> Sentence {
 }
 
 fn waiting_for(view: &ClusterView) -> Sentence {
+    if view.members.is_empty() {
+        return "waiting for endpoints".into();
+    }
     let connecting = view.members.iter().filter(|m| m.state == MemberState::Connecting);
     let names = Sentence::join(connecting.map(label_with_detail), ", ");
+    if !names.is_empty() {
+        return sentence!("waiting for {}", &names);
+    }
     match &view.list_refused {
-        _ if view.members.is_empty() => "waiting for endpoints".into(),
-        _ if !names.is_empty() => sentence!("waiting for {}", &names),
         Some(reason) => sentence!("no member returned the member list: {reason}"),
         None => "waiting for the member list".into(),
     }
@@ -237,26 +273,24 @@ pub(crate) fn conflict_line(view: &ClusterView, conflict: &Conflict) -> Sentence
             sentence!("members report different leaders in term {}", term.0.to_string())
         }
         Conflict::RevisionsDiffer { member } => {
-            let subject =
-                member.map_or_else(|| "members have".into(), |id| sentence!("{} has", view.named(id)));
+            let subject = match member {
+                Some(id) => sentence!("{} has", view.named(*id)),
+                None => "members have".into(),
+            };
             sentence!("{} different data: the revisions differ at the same applied index", &subject)
         }
     }
 }
 
 fn no_space_reason(view: &ClusterView, raisers: &Sentence) -> Sentence {
-    match view.fullest_db() {
-        Some((size, quota)) if view.is_below_quota_again() => sentence!("NOSPACE raised by {}", raisers)
-            .with_detail(
-                ": ",
-                sentence!("puts fail until it is disarmed; db {size} is below its quota {quota} again"),
-            ),
-        Some((size, quota)) if size.share_of(quota) >= FULL_SHARE => {
-            sentence!("NOSPACE raised by {}", raisers)
-                .with_detail(": ", sentence!("db {size} of quota {quota}; puts fail"))
+    let effect = match view.fullest_db() {
+        Some((size, quota)) if view.is_below_quota_again() => {
+            format!("puts fail until it is disarmed; db {size} is below its quota {quota} again")
         }
-        _ => sentence!("NOSPACE raised by {}", raisers).with_detail(": ", "puts fail"),
-    }
+        Some((size, quota)) if size.share_of(quota) >= FULL_SHARE => format!("db {size} of quota {quota}; puts fail"),
+        _ => "puts fail".to_owned(),
+    };
+    sentence!("NOSPACE raised by {}", raisers).with_detail(": ", effect)
 }
 
 #[cfg(test)]

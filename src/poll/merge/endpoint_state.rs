@@ -1,4 +1,12 @@
-//! The last responses of one endpoint. Pure.
+//! The last responses of one endpoint, and the state that they show. Pure.
+//!
+//! A member that answers `Status` is `NoLeader` without a leader, `Slow` after 500 ms, and otherwise `Ok`. A failed call
+//! has the state of its error. But a hung member that still answers scrapes is:
+//! - `Defragmenting`, if its metrics say so;
+//! - `Slow` for up to 10 s, if it had a leader, and its disk was slow in the last 2 min.
+//!
+//! Example: `Status` has waited for 4 s, and a new scrape shows an fsync of 2 s. The member is `Slow`. If the scrapes get
+//! no response either, it is `Hung`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +19,7 @@ use crate::model::member::{ClockOffset, HUNG_AFTER, SLOW_AFTER};
 use crate::model::metrics::Histogram;
 use crate::model::units::{self, age};
 use crate::model::{
-    ClusterId, Endpoint, ListedMember, MemberId, MemberState, MemberView, MetricsSample, RaftIndex,
+    ClusterId, Endpoint, ListedMember, MemberId, MemberState, MemberStatus, MemberView, MetricsSample, RaftIndex,
     UntrustedText,
 };
 use crate::poll::endpoint::report::{EndpointReport, ReportBody, ScrapeError};
@@ -103,49 +111,8 @@ impl EndpointState {
     pub(crate) fn apply(&mut self, report: EndpointReport) {
         let EndpointReport { requested_at, at, body, .. } = report;
         match body {
-            ReportBody::Status(status, latency) => {
-                // This call has waited for the end of the defragmentation, so its time says nothing about now.
-                let was_defragmented = self.effective_state().0 == MemberState::Defragmenting;
-                self.reported = true;
-                self.silent_for = None;
-                self.row.latency = Some(latency);
-                let state = match status.leader {
-                    None => MemberState::NoLeader,
-                    Some(_) if latency > SLOW_AFTER && !was_defragmented => MemberState::Slow,
-                    Some(_) => MemberState::Ok,
-                };
-                let detail = (state == MemberState::Slow)
-                    .then(|| format!("Status took {}", units::latency(latency)).into());
-                self.enter(state, detail, at);
-                if self.is_not(status.member_id) {
-                    // A load balancer, or a new member at the same address.
-                    // Nothing is known about it, but the member list belongs to the cluster.
-                    let list =
-                        if self.cluster() == Some(status.cluster_id) { self.list.take() } else { None };
-                    self.forget();
-                    self.list = list;
-                }
-                if status.leader.is_some()
-                    && self.row.status.as_ref().is_some_and(|old| old.leader != status.leader)
-                {
-                    self.traffic = None;
-                }
-                self.row.status = Some(*status);
-                self.row.status_requested_at = Some(requested_at);
-                self.row.status_at = Some(at);
-            }
-            ReportBody::Failed(error) => {
-                self.reported = true;
-                self.traffic = None;
-                // Another process may listen there next time.
-                self.is_proxy = false;
-                // The call may still get its response, so a command must not end with this state at once.
-                let is_waiting = error == EtcdError::Kubectl(KubectlError::NoResponse);
-                self.silent_for = error.silent_for().or(is_waiting.then_some(Duration::ZERO));
-                self.enter(error.state(), Some(UntrustedText::new(error.to_string())), at);
-                self.row.set_remedy(error.without_remedy(), error.remedy());
-                self.row.is_password_withheld = error == EtcdError::PasswordWithheld;
-            }
+            ReportBody::Status(status, latency) => self.apply_status(*status, latency, requested_at, at),
+            ReportBody::Failed(error) => self.apply_failure(&error, at),
             ReportBody::Members(Ok(members)) => {
                 let applied = self.row.status.as_ref().map_or(RaftIndex(0), |s| s.raft_applied_index);
                 self.list = Some(ReportedMembers { members, applied, at });
@@ -166,6 +133,52 @@ impl EndpointState {
         }
     }
 
+    fn apply_status(&mut self, status: MemberStatus, latency: Duration, requested_at: Timestamp, at: Timestamp) {
+        // Such a call has waited for the end of the defragmentation, so its time says nothing about now.
+        let was_defragmented = self.effective_state().0 == MemberState::Defragmenting;
+        self.reported = true;
+        self.silent_for = None;
+        self.row.latency = Some(latency);
+        if status.leader.is_none() {
+            self.enter(MemberState::NoLeader, None, at);
+        } else if latency > SLOW_AFTER && !was_defragmented {
+            let detail = format!("Status took {}", units::latency(latency));
+            self.enter(MemberState::Slow, Some(detail.into()), at);
+        } else {
+            self.enter(MemberState::Ok, None, at);
+        }
+        if self.is_not(status.member_id) {
+            // A load balancer, or a new member at the same address.
+            // Nothing is known about it, but the member list belongs to the cluster.
+            let list = if self.cluster() == Some(status.cluster_id) { self.list.take() } else { None };
+            self.forget();
+            self.list = list;
+        }
+        let has_new_leader =
+            status.leader.is_some() && self.row.status.as_ref().is_some_and(|old| old.leader != status.leader);
+        if has_new_leader {
+            self.traffic = None;
+        }
+        self.row.status = Some(status);
+        self.row.status_requested_at = Some(requested_at);
+        self.row.status_at = Some(at);
+    }
+
+    fn apply_failure(&mut self, error: &EtcdError, at: Timestamp) {
+        self.reported = true;
+        self.traffic = None;
+        // Another process may listen there next time.
+        self.is_proxy = false;
+        self.silent_for = error.silent_for();
+        // The call may still get its response, so a command must not end with this state at once.
+        if *error == EtcdError::Kubectl(KubectlError::NoResponse) {
+            self.silent_for.get_or_insert(Duration::ZERO);
+        }
+        self.enter(error.state(), Some(UntrustedText::new(error.to_string())), at);
+        self.row.set_remedy(error.without_remedy(), error.remedy());
+        self.row.is_password_withheld = *error == EtcdError::PasswordWithheld;
+    }
+
     fn apply_scrape(
         &mut self,
         result: Result<Box<MetricsSample>, ScrapeError>,
@@ -173,41 +186,64 @@ impl EndpointState {
         at: Timestamp,
     ) {
         self.row.scrape_requested_at = Some(requested_at);
-        self.failed_scrapes = if result.is_ok() { 0 } else { self.failed_scrapes.saturating_add(1) };
-        if result.is_ok() || self.failed_scrapes >= MAX_FAILED_SCRAPES {
-            self.connections.clear();
-        }
-        let accepted = result.and_then(|sample| {
-            // Behind a load balancer another member may answer this call.
-            // Its data about the cluster is valid too.
-            self.connections.extend(sample.server_id.map(|id| (id, true)));
-            self.connections.extend(&sample.active_peers);
-            match sample.server_id.filter(|id| self.is_not(*id)) {
-                Some(other) => Err(ScrapeError::OtherMember(other)),
-                None => Ok(sample),
-            }
-        });
-        self.row.has_shared_endpoint = matches!(accepted, Err(ScrapeError::OtherMember(_)));
-        match accepted {
-            Ok(mut sample) => {
-                let received = std::mem::take(&mut sample.peer_received);
-                if let Some(status) = self.row.status.as_ref().filter(|s| !s.is_learner && !self.is_proxy) {
-                    let traffic = self.traffic.get_or_insert_with(|| PeerTraffic::new(status.member_id, at));
-                    traffic.push(status.leader, &received, requested_at, at);
+        self.row.has_shared_endpoint = matches!(result, Err(ScrapeError::OtherMember(_)));
+        let sample = match result {
+            Ok(sample) => sample,
+            Err(error) => {
+                self.failed_scrapes = self.failed_scrapes.saturating_add(1);
+                if self.failed_scrapes >= MAX_FAILED_SCRAPES {
+                    self.connections.clear();
                 }
-                if has_slow_disk(&self.row, &sample) {
-                    self.slow_disk_at = Some(at);
-                }
-                self.row.metrics = Some(Arc::from(sample));
-                self.row.metrics_error = None;
-                self.row.metrics_requested_at = Some(requested_at);
-                self.row.metrics_at = Some(at);
+                self.set_scrape_error(&error);
+                return;
             }
-            Err(reason) => {
-                self.row.metrics_error = Some(reason.to_string().into());
-                self.traffic = None;
-            }
+        };
+        self.failed_scrapes = 0;
+        // Behind a load balancer another member may answer this call. Its data about the cluster is valid too.
+        self.connections.clear();
+        self.connections.extend(sample.server_id.map(|id| (id, true)));
+        self.connections.extend(&sample.active_peers);
+        if let Some(id) = sample.server_id
+            && self.is_not(id)
+        {
+            self.row.has_shared_endpoint = true;
+            self.set_scrape_error(&ScrapeError::OtherMember(id));
+            return;
         }
+        self.set_metrics(sample, requested_at, at);
+    }
+
+    fn set_scrape_error(&mut self, error: &ScrapeError) {
+        self.row.metrics_error = Some(error.to_string().into());
+        self.traffic = None;
+    }
+
+    fn set_metrics(&mut self, mut sample: Box<MetricsSample>, requested_at: Timestamp, at: Timestamp) {
+        let received = std::mem::take(&mut sample.peer_received);
+        if let Some(status) = &self.row.status
+            && !status.is_learner
+            && !self.is_proxy
+        {
+            let traffic = self.traffic.get_or_insert_with(|| PeerTraffic::new(status.member_id, at));
+            traffic.push(status.leader, &received, requested_at, at);
+        }
+        if has_slow_disk(&self.row, &sample) {
+            self.slow_disk_at = Some(at);
+        }
+        self.row.metrics = Some(Arc::from(sample));
+        self.row.metrics_error = None;
+        self.row.metrics_requested_at = Some(requested_at);
+        self.row.metrics_at = Some(at);
+    }
+
+    /// Returns whether the endpoint has responded or failed. One that accepts TCP and does not respond has failed
+    /// after `hung_timeout`, unless it waits for a slow disk.
+    pub(super) fn has_result(&self, hung_timeout: Duration) -> bool {
+        if self.row.state == MemberState::Connecting {
+            return false;
+        }
+        let Some(silent_for) = self.silent_for else { return true };
+        silent_for >= hung_timeout && !self.waits_for_disk()
     }
 
     /// Forgets the member and its list.
@@ -273,31 +309,33 @@ impl EndpointState {
 
     /// Returns whether `Status` probably waits for a slow disk, and will be answered.
     pub(super) fn waits_for_disk(&self) -> bool {
-        let times = self.slow_disk_at.zip(self.row.metrics_at);
-        self.metrics_while_hung().is_some_and(|metrics| metrics.defrag_inflight != Some(true))
-            && times.is_some_and(|(slow, now)| units::time_between(slow, now) < SLOW_DISK_AGE)
+        let Some(metrics) = self.metrics_while_hung() else { return false };
+        metrics.defrag_inflight != Some(true)
+            && self.had_slow_disk_lately()
             && self.silent_for.is_some_and(|silent| silent < MAX_COMMIT_TIME)
+    }
+
+    fn had_slow_disk_lately(&self) -> bool {
+        let Some(slow_at) = self.slow_disk_at else { return false };
+        self.row.metrics_at.is_some_and(|scraped_at| units::time_between(slow_at, scraped_at) < SLOW_DISK_AGE)
     }
 
     /// Returns the state to show.
     /// A member is not hung while its `/metrics` report a running defragmentation or a slow disk.
     pub(super) fn effective_state(&self) -> (MemberState, Option<UntrustedText>) {
         let row = &self.row;
-        let is_inflight = self.metrics_while_hung().is_some_and(|m| m.defrag_inflight == Some(true));
-        match self.silent_for {
-            Some(silent) if is_inflight => {
-                let text =
-                    format!("being defragmented for at least {}; responds again when that ends", age(silent));
-                (MemberState::Defragmenting, Some(UntrustedText::new(text)))
+        if let Some(silent) = self.silent_for {
+            if self.metrics_while_hung().is_some_and(|metrics| metrics.defrag_inflight == Some(true)) {
+                let text = format!("being defragmented for at least {}; responds again when that ends", age(silent));
+                return (MemberState::Defragmenting, Some(UntrustedText::new(text)));
             }
-            Some(silent)
-                if self.waits_for_disk() && row.status.as_ref().is_some_and(|s| s.leader.is_some()) =>
-            {
+            let had_leader = row.status.as_ref().is_some_and(|status| status.leader.is_some());
+            if had_leader && self.waits_for_disk() {
                 let text = format!("Status has waited for its slow disk for {}", age(silent));
-                (MemberState::Slow, Some(text.into()))
+                return (MemberState::Slow, Some(text.into()));
             }
-            _ => (row.state, row.detail.clone()),
         }
+        (row.state, row.detail.clone())
     }
 
     pub(crate) fn enter(&mut self, state: MemberState, detail: Option<UntrustedText>, at: Timestamp) {

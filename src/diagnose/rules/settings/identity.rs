@@ -1,4 +1,16 @@
 //! The settings of the first start, and the address that a distribution has chosen, against the member list.
+//!
+//! **Started alone:** the cluster has one member, its `--initial-cluster` names others, and its cluster id shows a
+//! first start without them. That is critical if one of the others runs. Otherwise it is a warning with etcd's default
+//! peer URL, and a note with another one.
+//!
+//! **The peer URL differs** between the settings and the member list. There is no finding during an outage.
+//! - The list has a loopback URL: a warning, or a note for an only member with the default URL.
+//! - The URL in the list may still work, or the host lacks the address in the settings: a note.
+//! - Otherwise it is a warning.
+//!
+//! Example: a package has started etcd on three hosts before it was configured. Each host then reports that its member
+//! "is a cluster of its own", which is critical.
 
 use itertools::Itertools;
 
@@ -8,13 +20,13 @@ use crate::advice::next_step::{FixedStep, Means, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::MemberKey;
 use crate::diagnose::repair::{
-    Repair, advise, advise_on_moved_member, advise_on_two_clusters, choose_repair, list_copies,
+    Repair, RepairChoice, advise, advise_on_moved_member, advise_on_two_clusters, choose_repair, list_copies,
     repair_evidence,
 };
 use crate::diagnose::rules::rule::FindingCollector;
 use crate::model::endpoint::parse_urls;
 use crate::model::host::local_etcd::LocalEtcd;
-use crate::model::host::repair::Peer;
+use crate::model::host::repair::{Peer, RepairEvidence};
 use crate::model::host::settings::DEFAULT_PEER_URL;
 use crate::model::text::{printable, shell_quoted};
 use crate::model::{ClusterEvidence, ClusterId, Endpoint, MemberView, Severity, sentence};
@@ -56,49 +68,78 @@ pub fn started_alone(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
     let Some(m) = configured_members(input).into_iter().find(|m| m.row.state.is_healthy()) else { return };
     let peers = m.initial_peers();
-    let Some((first_name, first_url)) = peers.first() else { return };
-    let evidence = repair_evidence(view).unwrap_or_default();
-    let choice =
-        repair_evidence(view).map(|e| choose_repair(&e)).filter(|choice| choice.repair != Repair::Nothing);
-    let had_no_settings = view.cluster_id == Some(DEFAULT_CLUSTER_ID);
-    let had_own_url = view.cluster_id == m.settings.lone_cluster_id && choice.is_none();
-    // The rules about lost data know more.
-    if !had_no_settings && !had_own_url || view.alarming_change().is_some() || evidence.own.is_restored() {
+    if peers.is_empty() {
         return;
     }
-    let running = evidence.peers.iter().filter(|peer| runs_with_its_name(peer)).collect_vec();
-    let is_in_cluster = running.iter().filter_map(|peer| peer.running()).any(|etcd| etcd.members.len() > 1);
+    let evidence = repair_evidence(view).unwrap_or_default();
+    // The rules about lost data know more.
+    if view.alarming_change().is_some() || evidence.own.is_restored() {
+        return;
+    }
+    let choice = needed_repair(view);
+    let had_no_settings = view.cluster_id == Some(DEFAULT_CLUSTER_ID);
+    let had_only_own_url = view.cluster_id == m.settings.lone_cluster_id && choice.is_none();
+    if !had_no_settings && !had_only_own_url {
+        return;
+    }
     let others = peers.iter().map(|(name, _)| view.label_of_name(name)).join(", ");
-    let keep = sentence!("to keep the data of {} and lose that of {others}", m.row);
-    let urls = m.unlisted_peer_urls();
-    let next = match choice {
-        Some(choice) if is_in_cluster || !matches!(choice.repair, Repair::KeepOneCluster { .. }) => {
-            advise(&evidence, &choice)
-        }
-        _ if is_in_cluster => advise_on_two_clusters(),
-        _ if urls.is_empty() => {
-            let add =
-                format!("member add {} --peer-urls={}", shell_quoted(first_name), shell_quoted(first_url));
-            NextStep::etcdtop(keep.with(", add each"), add).after("save a snapshot on each host")
-        }
-        _ => NextStep::new(keep.with(", run this and diagnose again"), update_command(m.row, &urls))
-            .after("save a snapshot on each host"),
+    let mut next = match advise_from_files(&evidence, choice) {
+        Some(next) => next,
+        None => advise_on_keeping_own_data(&m, &others, peers[0]),
     };
-    let next = if running.is_empty() { next } else { next.with_copies(list_copies(&evidence)) };
-    // With another peer URL, the cluster may have grown and shrunk since its start.
-    let severity = match (running.is_empty(), m.has_default_peer_url()) {
-        (false, _) => Severity::Critical,
-        (true, true) => Severity::Warning,
-        (true, false) => Severity::Note,
+    let has_running_peer = evidence.peers.iter().any(runs_with_its_name);
+    if has_running_peer {
+        next = next.with_copies(list_copies(&evidence));
+    }
+    let severity = if has_running_peer {
+        Severity::Critical
+    } else if m.has_default_peer_url() {
+        Severity::Warning
+    } else {
+        // The cluster may have grown and shrunk since its start.
+        Severity::Note
     };
     let line = sentence!("{} is a cluster of its own: its data was made without {others}", m.row);
     let f = found.add(severity, m.row.id, line, next);
     f.add_evidence(format!("--initial-cluster names {others}, but etcd ignores it once it has data"));
-    f.extend_evidence(
-        had_no_settings.then_some("its cluster id shows a first start or a restore without settings"),
-    );
+    if had_no_settings {
+        f.add_evidence("its cluster id shows a first start or a restore without settings");
+    }
     f.add_evidence("stop the clients first; etcdtop snapshot diff shows the keys that only one host has");
     f.add_evidence(sentence!("if {} is meant to be alone, remove the others from --initial-cluster", m.row));
+}
+
+fn needed_repair(view: &ClusterEvidence) -> Option<RepairChoice> {
+    let choice = choose_repair(&repair_evidence(view)?);
+    if choice.repair == Repair::Nothing { None } else { Some(choice) }
+}
+
+/// Returns `None` if no other member runs in a cluster, and the only repair is to choose one of the members.
+fn advise_from_files(evidence: &RepairEvidence, choice: Option<RepairChoice>) -> Option<NextStep> {
+    let mut running = evidence.peers.iter().filter(|peer| runs_with_its_name(peer)).filter_map(Peer::running);
+    let are_others_a_cluster = running.any(|etcd| etcd.members.len() > 1);
+    if let Some(choice) = choice
+        && (are_others_a_cluster || !matches!(choice.repair, Repair::KeepOneCluster { .. }))
+    {
+        return Some(advise(evidence, &choice));
+    }
+    if are_others_a_cluster {
+        return Some(advise_on_two_clusters());
+    }
+    None
+}
+
+/// `first_peer` has the name and the peer URL of the first of the `others`.
+fn advise_on_keeping_own_data(m: &ConfiguredMember<'_>, others: &str, first_peer: (&str, &str)) -> NextStep {
+    let save = NextStep::from("save a snapshot on each host");
+    let keep = sentence!("to keep the data of {} and lose that of {others}", m.row);
+    let urls = m.unlisted_peer_urls();
+    if !urls.is_empty() {
+        return save.then(NextStep::new(keep.with(", run this and diagnose again"), update_command(m.row, &urls)));
+    }
+    let (name, url) = first_peer;
+    let add = format!("member add {} --peer-urls={}", shell_quoted(name), shell_quoted(url));
+    save.then(NextStep::etcdtop(keep.with(", add each"), add))
 }
 
 pub fn peer_url_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
@@ -108,7 +149,8 @@ pub fn peer_url_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
         return;
     }
     for m in configured_members(input) {
-        let (urls, listed) = (m.unlisted_peer_urls(), parse_urls(&m.row.peer_urls));
+        let urls = m.unlisted_peer_urls();
+        let listed = parse_urls(&m.row.peer_urls);
         let Some((new, old)) = urls.first().zip(listed.first()) else { continue };
         let update = update_command(m.row, &urls);
         let (severity, line, next) = if old.is_loopback() && !new.is_loopback() {
@@ -128,9 +170,9 @@ pub fn peer_url_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
         };
         let f = found.add(severity, m.row.id, line, next);
         f.add_evidence(format!("member list: {old}; --initial-advertise-peer-urls: {new}"));
-        f.extend_evidence(
-            m.settings.lacks_address_of(old).then(|| format!("its host lacks the address of {old}")),
-        );
+        if m.settings.lacks_address_of(old) {
+            f.add_evidence(format!("its host lacks the address of {old}"));
+        }
     }
 }
 
@@ -177,8 +219,10 @@ const RESTART_AT_ADDRESS: &[FixedStep] = &[
 
 fn address_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
     let view = input.view;
-    let row = view.local_row().filter(|(_, m)| m.state.is_healthy() && view.outage().is_none());
-    let Some((etcd, m)) = row else { return };
+    let Some((etcd, m)) = view.local_row() else { return };
+    if !m.state.is_healthy() || view.outage().is_some() {
+        return;
+    }
     let Some(launcher) = &etcd.installation.kind.layout().launcher else { return };
     let lost =
         find_lost_listener(&etcd.settings.settings).filter(|lost| etcd.has_process() && !lost.may_float);
@@ -202,7 +246,8 @@ fn describe_move(
     old: &Endpoint,
     new: &Endpoint,
 ) -> (String, NextStep) {
-    let (from, to) = (printable(old.host()), printable(new.host()));
+    let from = printable(old.host());
+    let to = printable(new.host());
     let back = match &etcd.installation.kind.layout().launcher {
         Some(launcher) if !etcd.settings.settings.lacks_address_of(old) => {
             format!("set {} to {from}", launcher.address_setting)

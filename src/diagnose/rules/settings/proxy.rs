@@ -1,4 +1,9 @@
 //! The HTTP proxy in the environment of etcd, against the peer URLs of the other members.
+//!
+//! A proxy that applies to a peer is a note. It is a warning if the member waits for its peers, and one of them runs.
+//!
+//! Example: `HTTPS_PROXY` is set, `NO_PROXY` is `10.0.0.*`, and a peer is at `https://10.0.0.2:2380`. Go does not
+//! know that pattern, so the proxy applies.
 
 use std::net::IpAddr;
 
@@ -38,19 +43,9 @@ pub fn describe_proxy(view: &ClusterView, etcd: &LocalEtcd) -> Option<(String, N
     if exceptions.contains('$') {
         return None;
     }
-    let own = view.row_of(etcd);
-    let others = view.members.iter().filter(|m| Some(*m) != own);
-    let mut urls = others.flat_map(|m| m.peer_urls.clone()).collect_vec();
-    if view.member_count() == 0 {
-        urls.clone_from(&etcd.peering.initial_urls);
-    }
-    urls.retain(|url| !etcd.peer_urls.contains(url));
-    let mut peers = parse_urls(&urls);
-    let proxy_of = |url: &Endpoint| {
-        files.place_of(if url.transport() == Transport::Plain { "HTTP_PROXY" } else { "HTTPS_PROXY" })
-    };
-    peers.retain(|url| proxy_of(url).is_some() && !is_exempt(url, exceptions));
-    let proxy = proxy_of(peers.first()?)?;
+    let mut peers = other_peer_urls(view, etcd);
+    peers.retain(|url| files.place_of(proxy_variable(url)).is_some() && !is_exempt(url, exceptions));
+    let proxy = files.place_of(proxy_variable(peers.first()?))?;
     let hosts = peers.iter().map(|url| printable(url.host())).unique().join(",");
     let list = match no_proxy {
         Some(place) => format!("{}{}", place.spelling, place.location()),
@@ -62,24 +57,45 @@ pub fn describe_proxy(view: &ClusterView, etcd: &LocalEtcd) -> Option<(String, N
     Some((format!("sends to its peers through the proxy {address}"), next))
 }
 
+/// Returns the peer URLs of the member list, or without a list those of `--initial-cluster`.
+fn other_peer_urls(view: &ClusterView, etcd: &LocalEtcd) -> Vec<Endpoint> {
+    let own = view.row_of(etcd);
+    let others = view.members.iter().filter(|m| Some(*m) != own);
+    let mut urls = others.flat_map(|m| m.peer_urls.clone()).collect_vec();
+    if view.member_count() == 0 {
+        urls.clone_from(&etcd.peering.initial_urls);
+    }
+    urls.retain(|url| !etcd.peer_urls.contains(url));
+    parse_urls(&urls)
+}
+
+fn proxy_variable(url: &Endpoint) -> &'static str {
+    if url.transport() == Transport::Plain { "HTTP_PROXY" } else { "HTTPS_PROXY" }
+}
+
 /// Returns whether Go connects directly (`useProxy` in `golang.org/x/net/http/httpproxy`).
 fn is_exempt(url: &Endpoint, no_proxy: &str) -> bool {
+    url.is_loopback() || no_proxy.to_lowercase().split(',').any(|entry| matches_entry(url, entry.trim()))
+}
+
+fn matches_entry(url: &Endpoint, entry: &str) -> bool {
+    if entry == "*" {
+        return true;
+    }
     let host = url.host().to_lowercase();
-    let address = host.parse::<IpAddr>().ok();
     let port = format!(":{}", url.tcp_port().unwrap_or_default());
-    url.is_loopback()
-        || no_proxy.to_lowercase().split(',').map(str::trim).any(|entry| {
-            let name = entry.strip_suffix(&port).unwrap_or(entry).trim_matches(['[', ']']);
-            match (address, entry.split_once('/')) {
-                _ if entry == "*" => true,
-                (Some(address), Some((network, bits))) => is_in_network(address, network, bits) == Some(true),
-                (Some(address), None) => name.parse() == Ok(address),
-                (None, _) if name.starts_with('.') || name.starts_with("*.") => {
-                    host.ends_with(name.trim_start_matches('*'))
-                }
-                (None, _) => host == name || !name.is_empty() && host.ends_with(&format!(".{name}")),
-            }
-        })
+    let name = entry.strip_suffix(&port).unwrap_or(entry).trim_matches(['[', ']']);
+    if let Ok(address) = host.parse::<IpAddr>() {
+        return match entry.split_once('/') {
+            Some((network, bits)) => is_in_network(address, network, bits) == Some(true),
+            None => name.parse() == Ok(address),
+        };
+    }
+    let is_only_for_subdomains = name.starts_with('.') || name.starts_with("*.");
+    if is_only_for_subdomains {
+        return host.ends_with(name.trim_start_matches('*'));
+    }
+    host == name || (!name.is_empty() && host.ends_with(&format!(".{name}")))
 }
 
 fn is_in_network(address: IpAddr, network: &str, bits: &str) -> Option<bool> {

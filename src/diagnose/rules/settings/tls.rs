@@ -1,4 +1,9 @@
 //! The TLS settings, against their files and the listeners.
+//!
+//! A problem of a certificate or key is a warning, or a note if it may be harmless. A listener without TLS is a note
+//! if its setting for client certificates is on, and it is not on loopback.
+//!
+//! Example: the peer certificate lacks its host. That is a warning, but a note in a cluster of one member.
 
 use super::configured::{ConfiguredMember, configured_members};
 use crate::advice::next_step::NextStep;
@@ -16,16 +21,7 @@ pub fn problems(input: &Evidence<'_>, found: &mut FindingCollector) {
             if matches!(problem, TlsProblem::MissingHost(_)) && !m.unlisted_peer_urls().is_empty() {
                 continue;
             }
-            let is_for_peers = setting.starts_with("peer-");
-            let may_be_harmless = match problem {
-                TlsProblem::MissingFile | TlsProblem::OtherKey => false,
-                _ if is_for_peers && input.view.member_count() == 1 => true,
-                // Clients can use another name.
-                TlsProblem::MissingHost(_) => !is_for_peers,
-                // Each member can have a list of only the others.
-                TlsProblem::ForbiddenName => m.row.state.is_healthy(),
-                _ => false,
-            };
+            let may_be_harmless = may_be_harmless(input.view, &m, setting, problem);
             let severity = if may_be_harmless { Severity::Note } else { Severity::Warning };
             let (text, next) = describe(problem);
             m.add(found, severity, &[setting], sentence!("--{setting} of {} {text}", m.row), next);
@@ -35,6 +31,24 @@ pub fn problems(input: &Evidence<'_>, found: &mut FindingCollector) {
     found.join_common(input.view);
 }
 
+fn may_be_harmless(view: &ClusterView, m: &ConfiguredMember<'_>, setting: &str, problem: &TlsProblem) -> bool {
+    // etcd does not start with these.
+    if matches!(problem, TlsProblem::MissingFile | TlsProblem::OtherKey) {
+        return false;
+    }
+    let is_for_peers = setting.starts_with("peer-");
+    if is_for_peers && view.member_count() == 1 {
+        return true;
+    }
+    match problem {
+        // Clients can use another name.
+        TlsProblem::MissingHost(_) => !is_for_peers,
+        // Each member can have a list of only the others.
+        TlsProblem::ForbiddenName => m.row.state.is_healthy(),
+        _ => false,
+    }
+}
+
 /// Returns the setting, the cause and the next step for a member that runs and finds no leader.
 pub fn describe_peer_problem(
     view: &ClusterView,
@@ -42,6 +56,9 @@ pub fn describe_peer_problem(
 ) -> Option<(&'static str, String, NextStep)> {
     let is_waiting =
         matches!(view.row_of(etcd)?.state, MemberState::NoLeader | MemberState::Hung | MemberState::Starting);
+    if !is_waiting || view.member_count() == 1 {
+        return None;
+    }
     // `local/member_down.rs` finds a missing address, also for a distribution.
     let mut problems =
         etcd.settings.tls_problems.iter().filter(|(_, problem)| {
@@ -49,8 +66,7 @@ pub fn describe_peer_problem(
         });
     let (setting, problem) = problems.find(|(setting, _)| setting.starts_with("peer-"))?;
     let (text, next) = describe(problem);
-    (is_waiting && view.member_count() != 1)
-        .then(|| (*setting, format!("cannot join: --{setting} {text}"), next.into()))
+    Some((*setting, format!("cannot join: --{setting} {text}"), next.into()))
 }
 
 pub fn describe(problem: &TlsProblem) -> (String, &'static str) {
