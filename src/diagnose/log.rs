@@ -5,12 +5,13 @@
 //! - A later event has solved it, such as a restart or a new leader.
 //! - It was expected: the member was stopping, or was in a defragmentation or an operation.
 //!
-//! The lines of one cause get the severity of its row in `etcd-causes.toml` if they are frequent and lasting, or show a
-//! stall of the disk. For a healthy member, that is at most a warning. Fewer lines are a note or nothing.
+//! The lines of one cause get the severity of its row in `etcd-causes.toml` if they are frequent and lasting,
+//! or show a stall of the disk. For a healthy member, that is at most a warning. Fewer lines are a note or
+//! nothing.
 //! Slow requests and late heartbeats need repeated delays of a second. `JudgedLog::severity` has all cases.
 //!
-//! Example: a healthy member has logged one fsync of 4 s, 5 min ago. That is a stall, and so a warning. A restart since
-//! then does not solve it, but the same line from a defragmentation does not count.
+//! Example: a healthy member has logged one fsync of 4 s, 5 min ago. That is a stall, and so a warning. A
+//! restart since then does not solve it, but the same line from a defragmentation does not count.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -194,7 +195,8 @@ impl<'a> JudgedLog<'a> {
             return None;
         }
         let solved_at = self.solved_at(cause, group);
-        let mut periods = group.periods.iter().copied().filter(|period| self.counts(period, solved_at)).collect_vec();
+        let mut periods =
+            group.periods.iter().copied().filter(|period| self.counts(period, solved_at)).collect_vec();
         if is_repeated(cause) && self.member.is_some() {
             // The lines before a pause are about a problem that has ended.
             periods = periods.chunk_by(follow_without_pause).next_back()?.to_vec();
@@ -231,7 +233,8 @@ impl<'a> JudgedLog<'a> {
         if cause == Cause::QuotaFull {
             return view.has_responses() && !view.has_no_space();
         }
-        let is_peer_removed = view.member_count() > 0 && group.peer.is_some_and(|id| view.member(id).is_none());
+        let is_peer_removed =
+            view.member_count() > 0 && group.peer.is_some_and(|id| view.member(id).is_none());
         if is_lost_peer(cause) && is_peer_removed {
             return true;
         }
@@ -312,7 +315,11 @@ impl<'a> JudgedLog<'a> {
         }
         // A log that the user has named can be a short excerpt, so its lines need not last.
         if self.member.is_none() {
-            return Some(if lines.are_frequent() || lines.show_stall() { cause.row().severity } else { Severity::Note });
+            return Some(if lines.are_frequent() || lines.show_stall() {
+                cause.row().severity
+            } else {
+                Severity::Note
+            });
         }
         match cause.row().kind {
             CauseKind::Advice => None,

@@ -1,13 +1,16 @@
 //! The checks before an upgrade. A check that lacks data says so, and never counts as passed.
 //!
 //! - **Health:** each finding of `diagnose` above a note.
-//! - **Versions:** a member is critical if it is newer than the target, or would skip a minor version. A patch release
-//!   that is too old for the upgrade, or an earlier upgrade that is not complete, is a warning or critical.
+//! - **Versions:** a member is critical if it is newer than the target, or would skip a minor version. A
+//!   patch release that is too old for the upgrade, or an earlier upgrade that is not complete, is a warning
+//!   or critical.
 //! - **Backup:** a warning without a recent, verified snapshot.
-//! - **Flags** of the members on this host: critical if the target does not start with one, a warning if it ignores one.
+//! - **Flags** of the members on this host: critical if the target does not start with one, a warning if it
+//!   ignores one.
 //! - **Data:** see `from_3_5.rs` and `from_3_6.rs`.
 //!
-//! Example: all members run 3.5.30, and the target is 3.7. That is critical, and the step is to upgrade to 3.6 first.
+//! Example: all members run 3.5.30, and the target is 3.7. That is critical, and the step is to upgrade to
+//! 3.6 first.
 
 mod check;
 mod evidence;
@@ -80,7 +83,12 @@ pub fn check_upgrade(
 }
 
 /// Adds a finding above a note to the check that it belongs to.
-fn add_problem(health: &mut UpgradeCheck, versions: &mut UpgradeCheck, evidence: &ClusterEvidence, mut f: Finding) {
+fn add_problem(
+    health: &mut UpgradeCheck,
+    versions: &mut UpgradeCheck,
+    evidence: &ClusterEvidence,
+    mut f: Finding,
+) {
     if f.severity == Severity::Note {
         return;
     }
@@ -88,7 +96,9 @@ fn add_problem(health: &mut UpgradeCheck, versions: &mut UpgradeCheck, evidence:
         f.severity = Severity::Critical;
     }
     match f.kind {
-        FindingKind::Downgrade | FindingKind::Upgrade | FindingKind::Defect => add_finding(versions, evidence, f),
+        FindingKind::Downgrade | FindingKind::Upgrade | FindingKind::Defect => {
+            add_finding(versions, evidence, f);
+        }
         _ => add_finding(health, evidence, f),
     }
 }
@@ -291,7 +301,7 @@ fn add_unsupported_flag(check: &mut UpgradeCheck, member: &str, used: &FlagInUse
     let flag = &used.flag;
     let text = match flag.value {
         Some(value) => format!("{}={value}", flag.name),
-        None => flag.name.to_string(),
+        None => flag.name.clone(),
     };
     let change = match &flag.replacement {
         Some(replacement) => format!("use {replacement}"),
@@ -302,7 +312,8 @@ fn add_unsupported_flag(check: &mut UpgradeCheck, member: &str, used: &FlagInUse
         let line = format!("{member} runs with --{text}, and {target} does not start with it");
         check.add("flag_removed", Severity::Critical, line, next);
     } else if flag.name.ends_with("peer-skip-client-san-verification") {
-        let line = format!("{member} has {text}, and {target} ignores it, so it can refuse the other members");
+        let line =
+            format!("{member} has {text}, and {target} ignores it, so it can refuse the other members");
         let next = NextStep::from(next)
             .then("in a config file, the key is skip-client-san-verification below peer-transport-security");
         check.add("setting_ignored", Severity::Critical, line, next);

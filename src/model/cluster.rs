@@ -135,8 +135,8 @@ impl ClusterView {
     /// The quorum counts as lost only if no responding voter has a leader and too few of the other voters can
     /// be healthy. A voter that this host has never reached may be reachable for the other members.
     ///
-    /// Example: m1 responds without a leader. If m2 and m3 refuse connections, the quorum is lost. If they fail the
-    /// TLS handshake with this host, they may be healthy, so the result is [`Outage::NoLeader`].
+    /// Example: m1 responds without a leader. If m2 and m3 refuse connections, the quorum is lost. If they
+    /// fail the TLS handshake with this host, they may be healthy, so the result is [`Outage::NoLeader`].
     pub fn outage(&self) -> Option<Outage> {
         let is_connecting = self.has_member_in(MemberState::Connecting);
         if !self.has_responses() {
@@ -163,8 +163,8 @@ impl ClusterView {
         Some(Outage::NoLeader { responding, voters })
     }
 
-    /// Returns the rows whose leader counts. A learner takes no part in elections, so it may still report a leader
-    /// that is dead. A row without an id is a gRPC proxy, or has never responded.
+    /// Returns the rows whose leader counts. A learner takes no part in elections, so it may still report a
+    /// leader that is dead. A row without an id is a gRPC proxy, or has never responded.
     fn electors(&self) -> impl Iterator<Item = &MemberView> {
         let has_list = self.member_count() > 0;
         self.members.iter().filter(move |m| {

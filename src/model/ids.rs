@@ -66,8 +66,10 @@ impl ClusterId {
 /// Returns the name of the context, or else the short name of the cluster, or the endpoints while its id is
 /// unknown.
 pub fn cluster_name(context: &str, id: Option<ClusterId>, endpoints: &str) -> String {
+    if !context.is_empty() {
+        return context.to_owned();
+    }
     match id {
-        _ if !context.is_empty() => context.to_owned(),
         Some(id) => id.short_name(),
         None => endpoints.to_owned(),
     }

@@ -40,7 +40,7 @@ pub enum Role {
 impl Role {
     /// Returns the word for the screen, or `None` for a member without a role.
     pub fn label(self) -> Option<&'static str> {
-        (self != Self::Unknown).then(|| self.as_str())
+        if self == Self::Unknown { None } else { Some(self.as_str()) }
     }
 
     pub const fn as_str(self) -> &'static str {
@@ -429,7 +429,10 @@ impl MemberView {
     /// Returns its state with the reason, such as `hung: accepts TCP, no response for 3 s`.
     pub(crate) fn state_with_detail(&self) -> String {
         let state = self.state.label();
-        self.detail.as_ref().map_or_else(|| state.to_owned(), |detail| format!("{state}: {detail}"))
+        match &self.detail {
+            Some(detail) => format!("{state}: {detail}"),
+            None => state.to_owned(),
+        }
     }
 
     /// Returns the part of the db size that is not reclaimable.

@@ -2,13 +2,14 @@
 //!
 //! - The cluster on screen is that of the first endpoint that has responded. Clusters are never mixed.
 //! - The member list is the newest one, preferably from a healthy member.
-//! - Each listed member has one row, from its best endpoint: a responding one, then one that the user has typed.
+//! - Each listed member has one row, from its best endpoint: a responding one, then one that the user has
+//!   typed.
 //!   An endpoint that leads to no listed member has its own row.
-//! - "Not reachable from here" does not mean "down". If a member has never responded to this host, the connections of
-//!   the other members decide.
+//! - "Not reachable from here" does not mean "down". If a member has never responded to this host, the
+//!   connections of the other members decide.
 //!
-//! Example: the user types a tunnel to m1, and the advertised URL of m2 times out. If m1 is connected to m2, then m2 is
-//! `OutOfReach`. If m1 reports that it is not, m2 is `Unreachable`.
+//! Example: the user types a tunnel to m1, and the advertised URL of m2 times out. If m1 is connected to m2,
+//! then m2 is `OutOfReach`. If m1 reports that it is not, m2 is `Unreachable`.
 
 pub(super) mod aggregate;
 pub(super) mod divergence;
@@ -304,7 +305,8 @@ impl Merger {
         if self.sources.is_empty() || !self.sources.values().all(|s| s.has_result(hung_timeout)) {
             return false;
         }
-        if with_metrics && self.responding().any(|s| s.row.metrics.is_none() && s.row.metrics_error.is_none()) {
+        if with_metrics && self.responding().any(|s| s.row.metrics.is_none() && s.row.metrics_error.is_none())
+        {
             return false;
         }
         let mut direct = self.all_responding().filter(|s| !s.is_proxy);
@@ -377,8 +379,8 @@ impl Merger {
         self.list().unwrap_or_default().iter().any(|m| self.is_local(m) && !m.unstarted())
     }
 
-    /// Returns the rows of endpoints without a listed member: those that have not responded so far, those of a removed
-    /// member, or all before the first member list.
+    /// Returns the rows of endpoints without a listed member: those that have not responded so far, those of
+    /// a removed member, or all before the first member list.
     fn unlisted_rows(&self, mut sources: Vec<&EndpointState>) -> Vec<MemberView> {
         // A member that was removed and has stopped needs no attention.
         if self.newest_list().is_some()
@@ -675,7 +677,8 @@ impl Merger {
         let mut others = self.all_responding().filter(|s| !self.in_cluster(s));
         let other = others.find(|s| urls.iter().any(|u| u.same_address(&s.endpoint)))?;
         let theirs = &other.list.as_ref()?.members;
-        let has_same_peer_url = theirs.iter().any(|m| Some(m.id) == other.member() && has_same_url(m, listed));
+        let has_same_peer_url =
+            theirs.iter().any(|m| Some(m.id) == other.member() && has_same_url(m, listed));
         if !has_same_peer_url || self.is_connected(listed.id) != Some(false) {
             return None;
         }
@@ -689,7 +692,8 @@ impl Merger {
         Some(SeparateCluster { has_our_members, revision, is_emptied })
     }
 
-    /// Decides between "down" and "out of reach" for a member that this host has not reached. `sources` lead to it.
+    /// Decides between "down" and "out of reach" for a member that this host has not reached. `sources` lead
+    /// to it.
     fn correct_unreached(&self, row: &mut MemberView, sources: &[&EndpointState]) {
         let origin = if sources.iter().any(|s| s.typed) { UrlOrigin::Typed } else { UrlOrigin::Advertised };
         if row.is_password_withheld && origin == UrlOrigin::Advertised {
@@ -702,8 +706,8 @@ impl Merger {
         }
     }
 
-    /// kubectl has failed, or etcdtop has not asked. That says nothing about the member, even if it has responded
-    /// before.
+    /// kubectl has failed, or etcdtop has not asked. That says nothing about the member, even if it has
+    /// responded before.
     fn correct_unasked(&self, row: &mut MemberView) {
         row.has_peers = row.id.and_then(|id| self.is_connected(id));
         if row.has_peers != Some(false) {

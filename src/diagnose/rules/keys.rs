@@ -92,7 +92,12 @@ impl<'a> TopWriter<'a> {
             // So its parts are named alone only above 80%.
             let can_be_named = !is_control_plane(writer.manager.raw()) || share(measure(counts), total) > 0.8;
             if can_be_named && measure(counts) > total / 2 {
-                return Some(Self { writer: Some(writer), resource: &writer.resource, counts, hot_group: None });
+                return Some(Self {
+                    writer: Some(writer),
+                    resource: &writer.resource,
+                    counts,
+                    hot_group: None,
+                });
             }
         }
         None
@@ -266,7 +271,8 @@ fn top_by_bytes(report: &WriteReport) -> Option<(TopWriter<'_>, String)> {
         return None;
     }
     let percent = percent(share(top.counts.bytes.0, report.total.bytes.0));
-    let part = format!("{percent} of the bytes ({}{}/s)", report.rate_qualifier(), report.byte_rate(top.counts));
+    let part =
+        format!("{percent} of the bytes ({}{}/s)", report.rate_qualifier(), report.byte_rate(top.counts));
     Some((top, part))
 }
 

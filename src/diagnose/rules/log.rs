@@ -1,7 +1,7 @@
 //! The rule about the log of a member, or about a log that the user has named.
 //!
-//! Each known cause gives one finding, and all unknown warnings share one note. `diagnose/log.rs` decides which
-//! lines count, and how severe they are. If all members have the same problem, they share its finding.
+//! Each known cause gives one finding, and all unknown warnings share one note. `diagnose/log.rs` decides
+//! which lines count, and how severe they are. If all members have the same problem, they share its finding.
 
 use std::time::Duration;
 

@@ -1,5 +1,9 @@
 //! Rules about versions: different ones, releases that corrupt data, and downgrades.
-//! `upgrade-check` reports all other defects.
+//! Each is a warning. `upgrade-check` reports all other defects.
+//!
+//! With different versions, the step is the first that applies: finish or cancel a downgrade; wait until all
+//! voters are healthy and in sync; update a patch release that is too old for the upgrade; upgrade the next
+//! member.
 
 use itertools::Itertools;
 

@@ -36,7 +36,10 @@ impl ClusterChange {
     pub fn separate_member(&self) -> Option<&UntrustedText> {
         let [(_, name)] = self.after.members.as_slice() else { return None };
         let was_member = self.before.members.iter().any(|(_, former)| former == name);
-        (was_member && self.before.members.len() > 1 && self.is_emptied()).then_some(name)
+        if was_member && self.before.members.len() > 1 && self.is_emptied() {
+            return Some(name);
+        }
+        None
     }
 
     /// Returns a text such as `the cluster has lost data: the revision fell from 900 to 1`.

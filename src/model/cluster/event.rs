@@ -3,8 +3,8 @@
 //! The events are in this order: the verdict, the leader, the member list, each member, the alarms.
 //! New data is not a change: the first member list is one event, and the first state of a member is none.
 //!
-//! Example: the leader m1 stops, and m2 is elected before the next poll. The events are "DEGRADED", "m2 leads", and
-//! "m1 refuses connections".
+//! Example: the leader m1 stops, and m2 is elected before the next poll. The events are "DEGRADED", "m2
+//! leads", and "m1 refuses connections".
 
 use jiff::Timestamp;
 
@@ -76,7 +76,12 @@ fn first_member_list(view: &ClusterView, events: &mut EventList) {
         line.push(sentence!(", {} leads", view.named(leader)));
     }
     line.push(describe_term(view));
-    events.push(Severity::Note, EventKind::Membership, None, line.with_detail(", ", sentence!("cluster {id}")));
+    events.push(
+        Severity::Note,
+        EventKind::Membership,
+        None,
+        line.with_detail(", ", sentence!("cluster {id}")),
+    );
 }
 
 /// Returns a text such as `, term 7`, or an empty one.
@@ -92,7 +97,8 @@ fn is_state_change(old: &MemberView, now: &MemberView) -> bool {
         return false;
     }
     // With metrics, the result of a defragmentation is an event of its own.
-    let has_own_event = old.state == MemberState::Defragmenting && now.state.is_healthy() && now.metrics.is_some();
+    let has_own_event =
+        old.state == MemberState::Defragmenting && now.state.is_healthy() && now.metrics.is_some();
     !has_own_event
 }
 
@@ -175,7 +181,9 @@ fn leader_change(before: &ClusterView, after: &ClusterView, events: &mut EventLi
     let name = after.named(leader);
     let term = describe_term(after);
     match before.leader {
-        None => events.push(Severity::Note, EventKind::Leader, Some(leader), sentence!("{} leads{term}", name)),
+        None => {
+            events.push(Severity::Note, EventKind::Leader, Some(leader), sentence!("{} leads{term}", name));
+        }
         Some(old) if old != leader => {
             let line = sentence!("{} leads{term} (was {})", name, before.named(old));
             events.push(Severity::Warning, EventKind::Leader, Some(leader), line);
@@ -184,7 +192,8 @@ fn leader_change(before: &ClusterView, after: &ClusterView, events: &mut EventLi
             if let Some(old_term) = before.term
                 && after.term.is_some_and(|new_term| new_term != old_term)
             {
-                let line = sentence!("{} is the leader again{term} (before: {})", name, old_term.0.to_string());
+                let line =
+                    sentence!("{} is the leader again{term} (before: {})", name, old_term.0.to_string());
                 events.push(Severity::Note, EventKind::Leader, Some(leader), line);
             }
         }

@@ -181,15 +181,19 @@ impl ClusterEvidence {
     pub(crate) fn disk_shortage(&self, m: &MemberView) -> Option<Sentence> {
         let free = self.data_disk(m)?.free;
         let needed = m.space_to_defragment()?;
-        (free < needed.total())
-            .then(|| sentence!("the disk of {} has {free} free, and a defragmentation needs {needed}", m))
+        if free >= needed.total() {
+            return None;
+        }
+        Some(sentence!("the disk of {} has {free} free, and a defragmentation needs {needed}", m))
     }
 
     /// Returns whether a snapshot on the disk of this member would leave too little space for a
     /// defragmentation.
     pub(crate) fn can_snapshot_fill_disk(&self, m: &MemberView) -> bool {
-        let left = self.data_disk(m).zip(m.db_size()).map(|(disk, size)| disk.free.saturating_sub(size));
-        left.zip(m.space_to_defragment()).is_some_and(|(left, needed)| left < needed.total())
+        let Some(disk) = self.data_disk(m) else { return false };
+        let Some(snapshot_size) = m.db_size() else { return false };
+        let Some(needed) = m.space_to_defragment() else { return false };
+        disk.free.saturating_sub(snapshot_size) < needed.total()
     }
 
     /// Returns the process that keeps the etcd of this host from starting.

@@ -1,4 +1,10 @@
 //! The hash check: `HashKV` of all members at one revision.
+//!
+//! Only hashes with the same compact revision can be compared. A member is called different only if a
+//! majority of all asked members agrees against it.
+//!
+//! Example: of three members, m1 and m2 have different hashes, and m3 has returned none. The data differs,
+//! and no member is named.
 
 use itertools::Itertools;
 use jiff::Timestamp;
@@ -79,8 +85,10 @@ impl HashCheck {
 
     /// Returns critical if the data differs, a warning if a member was not compared, and else a note.
     pub fn severity(&self) -> Severity {
+        if self.all_same() {
+            return Severity::Note;
+        }
         match self.agreement() {
-            _ if self.all_same() => Severity::Note,
             HashCheckResult::Differ { .. } => Severity::Critical,
             HashCheckResult::Same { .. } | HashCheckResult::TooFew => Severity::Warning,
         }

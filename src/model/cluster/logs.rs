@@ -18,8 +18,13 @@ impl ClusterEvidence {
 
     /// Returns the log that was read because the member is not healthy.
     pub(crate) fn inspected_log(&self, m: &MemberView) -> Option<&LogReport> {
-        let local = self.local_etcd_of(m).filter(|_| !m.state.is_healthy());
-        local.and_then(|etcd| etcd.log.as_ref()).or_else(|| self.pod_report_of(m)?.log.as_ref())
+        if !m.state.is_healthy()
+            && let Some(etcd) = self.local_etcd_of(m)
+            && let Some(log) = &etcd.log
+        {
+            return Some(log);
+        }
+        self.pod_report_of(m)?.log.as_ref()
     }
 
     /// Returns the newest report about the log of a member, whether it runs or not.
@@ -64,12 +69,17 @@ impl ClusterEvidence {
 impl WarningGroup {
     /// Returns the quote with its peer, client and key.
     pub(crate) fn example(&self, view: &ClusterView) -> String {
-        let details = [
-            self.peer.map(|peer| format!("; peer {}", view.name_of(peer))),
-            self.client.map(|client| format!("; from {client}")),
-            self.key.as_ref().map(|key| format!("; key {key}")),
-        ];
-        [self.quote.to_string()].into_iter().chain(details.into_iter().flatten()).collect()
+        let mut text = self.quote.to_string();
+        if let Some(peer) = self.peer {
+            text += &format!("; peer {}", view.name_of(peer));
+        }
+        if let Some(client) = self.client {
+            text += &format!("; from {client}");
+        }
+        if let Some(key) = &self.key {
+            text += &format!("; key {key}");
+        }
+        text
     }
 }
 

@@ -10,7 +10,10 @@ use crate::model::{
 
 impl MemberKey {
     pub fn of(m: &MemberView) -> Self {
-        m.id.map_or_else(|| Self::Label(m.full_label()), Self::Id)
+        match m.id {
+            Some(id) => Self::Id(id),
+            None => Self::Label(m.full_label()),
+        }
     }
 
     /// Returns whether it is the URL of a row that has since got a name from the settings of this host.
@@ -31,9 +34,13 @@ impl NamedMember {
         Self { key: MemberKey::of(m), name: m.full_label(), short_name: m.short_name.clone() }
     }
 
-    /// Uses a name from another source than the row, such as the files of the member. It must be safe to print.
+    /// Uses a name from another source than the row, such as the files of the member. It must be safe to
+    /// print.
     pub fn with_label(row: Option<&MemberView>, name: String) -> Self {
-        let key = row.map_or_else(|| MemberKey::Label(name.clone()), MemberKey::of);
+        let key = match row {
+            Some(m) => MemberKey::of(m),
+            None => MemberKey::Label(name.clone()),
+        };
         Self { key, name, short_name: None }
     }
 }

@@ -287,7 +287,9 @@ fn no_space_reason(view: &ClusterView, raisers: &Sentence) -> Sentence {
         Some((size, quota)) if view.is_below_quota_again() => {
             format!("puts fail until it is disarmed; db {size} is below its quota {quota} again")
         }
-        Some((size, quota)) if size.share_of(quota) >= FULL_SHARE => format!("db {size} of quota {quota}; puts fail"),
+        Some((size, quota)) if size.share_of(quota) >= FULL_SHARE => {
+            format!("db {size} of quota {quota}; puts fail")
+        }
         _ => "puts fail".to_owned(),
     };
     sentence!("NOSPACE raised by {}", raisers).with_detail(": ", effect)

@@ -28,12 +28,16 @@ pub fn is_kubernetes_object(value: &[u8]) -> bool {
 pub fn namespace_root<'a>(key: &'a [u8], value: &[u8]) -> Option<&'a [u8]> {
     let (path, name) = key.split_at(memchr::memrchr(b'/', key)?);
     let root = path.strip_suffix(b"/namespaces")?;
-    match root_of(key) {
-        Some(known) if known.len() == root.len() + 1 => Some(root),
-        _ if NAMESPACE_TYPES.iter().any(|start| value.starts_with(start)) => Some(root),
-        // The type of an encrypted object is unknown, and a namespace can have the name `namespaces`.
-        // Each cluster has these two.
-        _ => (name == b"/kube-system" || name == b"/default" && is_kubernetes_object(value)).then_some(root),
+    let is_known_root = root_of(key).is_some_and(|known| known.len() == root.len() + 1);
+    if is_known_root || NAMESPACE_TYPES.iter().any(|start| value.starts_with(start)) {
+        return Some(root);
+    }
+    // The type of an encrypted object is unknown, and a namespace can have the name `namespaces`.
+    // Each cluster has these two.
+    match name {
+        b"/kube-system" => Some(root),
+        b"/default" if is_kubernetes_object(value) => Some(root),
+        _ => None,
     }
 }
 

@@ -44,7 +44,10 @@ impl KeyLevel {
         let is_deeper = group.is_prefix && group.path.starts_with(&self.expanded.path);
         let is_dominant =
             is_deeper && root_of(&group.path).is_none() && share(sum.weight(), total.weight()) >= 0.8;
-        is_dominant.then(|| (group.clone(), sum.weight()))
+        if !is_dominant {
+            return None;
+        }
+        Some((group.clone(), sum.weight()))
     }
 
     /// Returns whether a few prefixes have most of `weight`.
@@ -56,7 +59,10 @@ impl KeyLevel {
 
     /// Returns the row that contains a key below `parent`.
     pub(crate) fn group_of(&self, key: &[u8]) -> KeyGroup {
-        self.prefix_of(key).map_or_else(|| KeyGroup::key(key), KeyGroup::prefix)
+        match self.prefix_of(key) {
+            Some(prefix) => KeyGroup::prefix(prefix),
+            None => KeyGroup::key(key),
+        }
     }
 
     fn prefix_of<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
@@ -73,8 +79,13 @@ impl KeyLevel {
     }
 
     fn is_row(&self, group: &KeyGroup) -> bool {
-        group.path.starts_with(&self.parent.path)
-            && self.prefix_of(&group.path) == group.is_prefix.then_some(&group.path[..])
+        if !group.path.starts_with(&self.parent.path) {
+            return false;
+        }
+        match self.prefix_of(&group.path) {
+            Some(prefix) => group.is_prefix && prefix == &group.path[..],
+            None => !group.is_prefix,
+        }
     }
 
     /// Returns the title of the first column.

@@ -165,8 +165,10 @@ impl WriteReport {
     /// Returns a text such as `0.8` or `1,204`.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // a rate is not negative
     pub(crate) fn format_rate(&self, count: u64) -> String {
+        if count == 0 {
+            return "0".into();
+        }
         match self.rate(count) {
-            _ if count == 0 => "0".into(),
             ..0.05 => "<0.1".into(),
             rate @ ..9.95 => format!("{rate:.1}"),
             rate => thousands(rate.round() as u64),

@@ -72,7 +72,7 @@ impl WriterName {
 
     /// Returns `None` instead of the placeholder [`UNKNOWN_WRITER`].
     pub fn known_manager(&self) -> Option<&UntrustedText> {
-        self.cause.is_none().then_some(&self.manager)
+        if self.cause.is_some() { None } else { Some(&self.manager) }
     }
 
     /// Returns a text such as `kubelet` or `unknown (encrypted)`. It is safe to print.
@@ -123,7 +123,10 @@ impl WriteCounts {
     /// unknown writers. Otherwise its name would mislead.
     pub(crate) fn main_writer(&self) -> Option<&UntrustedText> {
         let (name, puts) = self.managers.first()?;
-        (*puts >= self.unknown_puts().max(self.writes().div_ceil(4))).then_some(name)
+        if *puts < self.writes().div_ceil(4) || *puts < self.unknown_puts() {
+            return None;
+        }
+        Some(name)
     }
 
     /// Returns why a large part has no known writer: a quarter of the writes, or half of the bytes.
@@ -135,9 +138,10 @@ impl WriteCounts {
         let bytes = self.manager_bytes.iter().fold(self.bytes.0, |rest, (_, n)| rest.saturating_sub(*n));
         // The bytes decide only if some of them have a known writer.
         let has_most_bytes = !self.manager_bytes.is_empty() && puts > 0 && bytes > self.bytes.0 / 2;
-        let cause =
-            if self.encrypted > puts / 2 { UnknownCause::Encrypted } else { UnknownCause::NoEvidence };
-        (puts >= self.writes().div_ceil(4) || has_most_bytes).then_some(cause)
+        if puts < self.writes().div_ceil(4) && !has_most_bytes {
+            return None;
+        }
+        Some(if self.encrypted > puts / 2 { UnknownCause::Encrypted } else { UnknownCause::NoEvidence })
     }
 
     /// Returns the [`MAX_CANDIDATES`] most frequent candidates.

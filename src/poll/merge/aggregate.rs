@@ -9,7 +9,8 @@ use crate::model::cluster::hashes::most_frequent;
 use crate::model::status::Alarm;
 use crate::model::text::without_credentials;
 use crate::model::{
-    ClusterId, ClusterView, Conflict, MemberId, MemberState, MemberStatus, MemberView, Role, UntrustedText,
+    ClusterId, ClusterView, Conflict, MemberId, MemberState, MemberStatus, MemberView, RaftIndex, Role,
+    UntrustedText,
 };
 
 /// Two responses within this time count as simultaneous, and only then is the difference of two indices a
@@ -43,18 +44,11 @@ pub(super) fn build_cluster_view(
     let alarms = alarms(&members);
 
     set_distinct_names(&mut members);
-    let leader_read = members
-        .iter()
-        .find(|m| m.id.is_some() && m.id == leader && m.state.is_responding())
-        .and_then(|m| Some((m.status.as_ref()?.raft_index, m.status_time()?)));
+    let leader_commit = leader_commit(&members, leader);
     for m in &mut members {
         m.role = role(m, leader);
         m.alarms = alarms.iter().filter(|a| Some(a.member) == m.id).map(|a| a.kind).collect();
-        m.lag = leader_read.and_then(|(index, at)| {
-            let status = current_status(m)?;
-            let distance = m.status_time()?.duration_since(at).unsigned_abs();
-            (distance <= SAME_MOMENT).then(|| status.raft_applied_index.behind(index))
-        });
+        m.lag = leader_commit.and_then(|commit| lag(m, commit));
     }
     ClusterView {
         at: now,
@@ -68,6 +62,27 @@ pub(super) fn build_cluster_view(
         conflicts,
         ..ClusterView::default()
     }
+}
+
+/// The commit index of the leader at one time.
+#[derive(Clone, Copy)]
+struct LeaderCommit {
+    index: RaftIndex,
+    at: Timestamp,
+}
+
+fn leader_commit(members: &[MemberView], leader: Option<MemberId>) -> Option<LeaderCommit> {
+    let leader = leader?;
+    let m = members.iter().find(|m| m.id == Some(leader) && m.state.is_responding())?;
+    Some(LeaderCommit { index: m.status.as_ref()?.raft_index, at: m.status_time()? })
+}
+
+fn lag(m: &MemberView, commit: LeaderCommit) -> Option<u64> {
+    let status = current_status(m)?;
+    if m.status_time()?.duration_since(commit.at).unsigned_abs() > SAME_MOMENT {
+        return None;
+    }
+    Some(status.raft_applied_index.behind(commit.index))
 }
 
 fn current_status(m: &MemberView) -> Option<&MemberStatus> {
@@ -88,9 +103,8 @@ fn alarms(members: &[MemberView]) -> Vec<Alarm> {
         let status = m.status.as_ref()?;
         Some(((m.state.is_responding(), status.raft_applied_index), status))
     });
-    let newest = reported.clone().map(|(age, _)| age).max();
-    let current = reported.filter(|(age, _)| Some(*age) == newest);
-    current.flat_map(|(_, status)| status.alarms()).sorted().dedup().collect()
+    let newest = reported.max_set_by_key(|(rank, _)| *rank);
+    newest.into_iter().flat_map(|(_, status)| status.alarms()).sorted().dedup().collect()
 }
 
 /// Members with the same name (often `default`) are shown by host and port, or by id if those are equal too.

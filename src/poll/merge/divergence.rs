@@ -2,7 +2,11 @@
 //!
 //! An entry raises the revision by one at most. `Status` reads the revision first, and the indices after it.
 //! So the revision of one member cannot be further ahead of another than its commit index is ahead of the
-//! other's applied index.
+//! other's applied index. Two members that break this rule in three polls in a row contradict each other.
+//!
+//! Example: all three members have applied entry 100. m1 and m2 have revision 90, and m3 has 88. m3
+//! contradicts a majority, so the conflict names it. With three different revisions, the conflict names no
+//! member.
 
 use std::collections::BTreeMap;
 
@@ -15,13 +19,32 @@ use crate::model::{ClusterView, Conflict, MemberId, MemberStatus, MemberView};
 /// So a difference counts only after this many polls in a row.
 const MIN_POLLS: u8 = 3;
 
-type ResponseTimes = [Option<Timestamp>; 2];
-
 #[derive(Debug, Default)]
 pub(crate) struct DivergenceDetector {
-    /// For two members that contradict each other, this has the number of polls in a row, and the times of
-    /// their last responses.
-    pairs: BTreeMap<(MemberId, MemberId), (u8, ResponseTimes)>,
+    /// The lower id is first.
+    pairs: BTreeMap<(MemberId, MemberId), Contradiction>,
+}
+
+/// Two members whose revisions do not fit their indices.
+#[derive(Debug)]
+struct Contradiction {
+    polls_in_a_row: u8,
+    /// The times of the two responses that were counted last.
+    counted_at: [Option<Timestamp>; 2],
+}
+
+impl Contradiction {
+    const fn is_confirmed(&self) -> bool {
+        self.polls_in_a_row >= MIN_POLLS
+    }
+
+    /// A poll counts only if both responses are new.
+    fn count_poll(&mut self, times: [Option<Timestamp>; 2]) {
+        if self.counted_at[0] != times[0] && self.counted_at[1] != times[1] {
+            self.polls_in_a_row = self.polls_in_a_row.saturating_add(1);
+            self.counted_at = times;
+        }
+    }
 }
 
 fn is_too_far_ahead(a: &MemberStatus, b: &MemberStatus) -> bool {
@@ -32,49 +55,73 @@ impl DivergenceDetector {
     /// Adds a conflict for each member that contradicts a majority, or one without a member if no majority
     /// agrees.
     pub(crate) fn add_conflicts(&mut self, view: &mut ClusterView) {
-        self.pairs.retain(|(a, b), (polls, _)| {
-            let (Some(a), Some(b)) = (view.member(*a), view.member(*b)) else { return false };
-            let both_respond = a.state.is_responding() && b.state.is_responding();
-            a.listed && b.listed && (*polls >= MIN_POLLS || both_respond)
-        });
+        self.forget_absent_members(view);
         let responding = view.responding().filter(|m| m.listed).sorted_by_key(|m| m.id).collect_vec();
         for (a, b) in responding.into_iter().tuple_combinations() {
             self.compare(a, b);
         }
-        let pairs = self.pairs.iter().filter(|(_, (polls, _))| *polls >= MIN_POLLS).map(|(pair, _)| *pair);
-        let counts = pairs.flat_map(<[MemberId; 2]>::from).counts();
+        let opponent_counts = self.count_opponents();
+        if opponent_counts.is_empty() {
+            return;
+        }
         let majority = view.member_count() / 2 + 1;
-        let members =
-            counts.iter().filter(|(_, count)| **count >= majority).map(|(id, _)| *id).sorted().collect_vec();
-        if members.is_empty() || members.len() >= majority {
-            view.conflicts.extend((!counts.is_empty()).then_some(Conflict::RevisionsDiffer { member: None }));
-        } else {
-            view.conflicts
-                .extend(members.into_iter().map(|id| Conflict::RevisionsDiffer { member: Some(id) }));
+        let outvoted = opponent_counts.into_iter().filter(|(_, count)| *count >= majority).collect_vec();
+        if outvoted.is_empty() || outvoted.len() >= majority {
+            view.conflicts.push(Conflict::RevisionsDiffer { member: None });
+            return;
+        }
+        for (id, _) in outvoted {
+            view.conflicts.push(Conflict::RevisionsDiffer { member: Some(id) });
         }
     }
 
-    fn compare(&mut self, a: &MemberView, b: &MemberView) {
-        let (Some(pair), Some((x, y))) = (a.id.zip(b.id), a.status.as_ref().zip(b.status.as_ref())) else {
-            return;
-        };
-        let times = [a.status_at, b.status_at];
-        let (polls, counted) = self.pairs.get(&pair).copied().unwrap_or_default();
-        if is_too_far_ahead(x, y) || is_too_far_ahead(y, x) {
-            if polls == 0 || counted.iter().zip(times).all(|(old, new)| *old != new) {
-                self.pairs.insert(pair, (polls.saturating_add(1), times));
+    /// A confirmed contradiction stays while a member does not respond, and ends when it is removed.
+    fn forget_absent_members(&mut self, view: &ClusterView) {
+        self.pairs.retain(|(a, b), contradiction| {
+            let Some(a) = view.member(*a) else { return false };
+            let Some(b) = view.member(*b) else { return false };
+            let both_respond = a.state.is_responding() && b.state.is_responding();
+            a.listed && b.listed && (contradiction.is_confirmed() || both_respond)
+        });
+    }
+
+    /// Returns how many other members each member is confirmed to contradict.
+    fn count_opponents(&self) -> BTreeMap<MemberId, usize> {
+        let mut counts = BTreeMap::new();
+        for (&(a, b), contradiction) in &self.pairs {
+            if contradiction.is_confirmed() {
+                *counts.entry(a).or_default() += 1;
+                *counts.entry(b).or_default() += 1;
             }
-        } else if polls < MIN_POLLS
-            || (x.revision, x.raft_applied_index) == (y.revision, y.raft_applied_index)
-        {
-            // Writes can hide a small difference, so a confirmed one ends only with equal values.
+        }
+        counts
+    }
+
+    fn compare(&mut self, a: &MemberView, b: &MemberView) {
+        let Some(pair) = a.id.zip(b.id) else { return };
+        let Some(first) = &a.status else { return };
+        let Some(second) = &b.status else { return };
+        if is_too_far_ahead(first, second) || is_too_far_ahead(second, first) {
+            let times = [a.status_at, b.status_at];
+            if let Some(known) = self.pairs.get_mut(&pair) {
+                known.count_poll(times);
+            } else {
+                self.pairs.insert(pair, Contradiction { polls_in_a_row: 1, counted_at: times });
+            }
+            return;
+        }
+        // Writes can hide a small difference, so a confirmed one ends only with equal values.
+        let is_confirmed = self.pairs.get(&pair).is_some_and(Contradiction::is_confirmed);
+        let are_equal =
+            first.revision == second.revision && first.raft_applied_index == second.raft_applied_index;
+        if !is_confirmed || are_equal {
             self.pairs.remove(&pair);
         }
     }
 
     /// Returns whether two members contradict each other, but not for long enough to be sure.
     pub(crate) fn is_undecided(&self) -> bool {
-        self.pairs.values().any(|(polls, _)| *polls < MIN_POLLS)
+        self.pairs.values().any(|contradiction| !contradiction.is_confirmed())
     }
 }
 

@@ -1,12 +1,12 @@
 //! The last responses of one endpoint, and the state that they show. Pure.
 //!
-//! A member that answers `Status` is `NoLeader` without a leader, `Slow` after 500 ms, and otherwise `Ok`. A failed call
-//! has the state of its error. But a hung member that still answers scrapes is:
+//! A member that answers `Status` is `NoLeader` without a leader, `Slow` after 500 ms, and otherwise `Ok`. A
+//! failed call has the state of its error. But a hung member that still answers scrapes is:
 //! - `Defragmenting`, if its metrics say so;
 //! - `Slow` for up to 10 s, if it had a leader, and its disk was slow in the last 2 min.
 //!
-//! Example: `Status` has waited for 4 s, and a new scrape shows an fsync of 2 s. The member is `Slow`. If the scrapes get
-//! no response either, it is `Hung`.
+//! Example: `Status` has waited for 4 s, and a new scrape shows an fsync of 2 s. The member is `Slow`. If the
+//! scrapes get no response either, it is `Hung`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,8 +19,8 @@ use crate::model::member::{ClockOffset, HUNG_AFTER, SLOW_AFTER};
 use crate::model::metrics::Histogram;
 use crate::model::units::{self, age};
 use crate::model::{
-    ClusterId, Endpoint, ListedMember, MemberId, MemberState, MemberStatus, MemberView, MetricsSample, RaftIndex,
-    UntrustedText,
+    ClusterId, Endpoint, ListedMember, MemberId, MemberState, MemberStatus, MemberView, MetricsSample,
+    RaftIndex, UntrustedText,
 };
 use crate::poll::endpoint::report::{EndpointReport, ReportBody, ScrapeError};
 
@@ -133,7 +133,13 @@ impl EndpointState {
         }
     }
 
-    fn apply_status(&mut self, status: MemberStatus, latency: Duration, requested_at: Timestamp, at: Timestamp) {
+    fn apply_status(
+        &mut self,
+        status: MemberStatus,
+        latency: Duration,
+        requested_at: Timestamp,
+        at: Timestamp,
+    ) {
         // Such a call has waited for the end of the defragmentation, so its time says nothing about now.
         let was_defragmented = self.effective_state().0 == MemberState::Defragmenting;
         self.reported = true;
@@ -154,8 +160,8 @@ impl EndpointState {
             self.forget();
             self.list = list;
         }
-        let has_new_leader =
-            status.leader.is_some() && self.row.status.as_ref().is_some_and(|old| old.leader != status.leader);
+        let has_new_leader = status.leader.is_some()
+            && self.row.status.as_ref().is_some_and(|old| old.leader != status.leader);
         if has_new_leader {
             self.traffic = None;
         }
@@ -199,7 +205,8 @@ impl EndpointState {
             }
         };
         self.failed_scrapes = 0;
-        // Behind a load balancer another member may answer this call. Its data about the cluster is valid too.
+        // Behind a load balancer another member may answer this call. Its data about the cluster is valid
+        // too.
         self.connections.clear();
         self.connections.extend(sample.server_id.map(|id| (id, true)));
         self.connections.extend(&sample.active_peers);
@@ -236,8 +243,8 @@ impl EndpointState {
         self.row.metrics_at = Some(at);
     }
 
-    /// Returns whether the endpoint has responded or failed. One that accepts TCP and does not respond has failed
-    /// after `hung_timeout`, unless it waits for a slow disk.
+    /// Returns whether the endpoint has responded or failed. One that accepts TCP and does not respond has
+    /// failed after `hung_timeout`, unless it waits for a slow disk.
     pub(super) fn has_result(&self, hung_timeout: Duration) -> bool {
         if self.row.state == MemberState::Connecting {
             return false;
@@ -326,7 +333,8 @@ impl EndpointState {
         let row = &self.row;
         if let Some(silent) = self.silent_for {
             if self.metrics_while_hung().is_some_and(|metrics| metrics.defrag_inflight == Some(true)) {
-                let text = format!("being defragmented for at least {}; responds again when that ends", age(silent));
+                let text =
+                    format!("being defragmented for at least {}; responds again when that ends", age(silent));
                 return (MemberState::Defragmenting, Some(UntrustedText::new(text)));
             }
             let had_leader = row.status.as_ref().is_some_and(|status| status.leader.is_some());

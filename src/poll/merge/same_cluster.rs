@@ -36,36 +36,54 @@ pub(crate) async fn find_others(mut endpoints: Vec<ComparedEndpoint>) -> BTreeMa
         let reads = endpoints.iter().map(|e| e.connection.status_after_read(READ_TIMEOUT));
         let reads: Vec<_> = join_all(reads).await.into_iter().map(Result::ok).collect();
         for (i, endpoint) in endpoints.iter().enumerate().skip(1) {
-            let mut is_other =
-                is_behind(reads[0].as_ref(), endpoint) || is_behind(reads[i].as_ref(), &endpoints[0]);
-            if !is_other
-                && let (Some(first), Some(other)) = (&reads[0], &reads[i])
-                && first.member_id == other.member_id
-            {
-                is_other =
-                    are_twins([&endpoints[0].connection, &endpoint.connection], first).await == Some(true);
-            }
-            if is_other || reads[0].is_some() && reads[i].is_some() {
-                found.entry(endpoint.source).and_modify(|both| *both &= is_other).or_insert(is_other);
+            let first = ComparedRead { endpoint: &endpoints[0], status: reads[0].as_ref() };
+            let other = ComparedRead { endpoint, status: reads[i].as_ref() };
+            if let Some(is_other) = is_other_cluster(first, other).await {
+                // Both rounds must agree.
+                *found.entry(endpoint.source).or_insert(true) &= is_other;
             }
         }
         if !found.values().any(|is_other| *is_other) {
             break;
         }
         for (endpoint, status) in endpoints.iter_mut().zip(reads) {
-            endpoint.committed = status.map_or(endpoint.committed, |s| s.raft_index);
+            if let Some(status) = status {
+                endpoint.committed = status.raft_index;
+            }
         }
     }
     found
 }
 
-fn is_behind(after_read: Option<&MemberStatus>, other: &ComparedEndpoint) -> bool {
-    after_read.is_some_and(|status| status.raft_applied_index < other.committed)
+/// An endpoint, and its `Status` after a linearizable read.
+#[derive(Clone, Copy)]
+struct ComparedRead<'a> {
+    endpoint: &'a ComparedEndpoint,
+    /// `None` if the read has failed.
+    status: Option<&'a MemberStatus>,
+}
+
+impl ComparedRead<'_> {
+    fn is_behind(self, other: Self) -> bool {
+        self.status.is_some_and(|status| status.raft_applied_index < other.endpoint.committed)
+    }
+}
+
+/// Returns `None` if a read has failed, and the other one proves nothing.
+async fn is_other_cluster<'a>(first: ComparedRead<'a>, other: ComparedRead<'a>) -> Option<bool> {
+    if first.is_behind(other) || other.is_behind(first) {
+        return Some(true);
+    }
+    let status = first.status?;
+    if status.member_id != other.status?.member_id {
+        return Some(false);
+    }
+    Some(are_twins(&first.endpoint.connection, &other.endpoint.connection, status).await == Some(true))
 }
 
 /// Returns whether two endpoints with one member id lead to two clusters of one member each.
 /// Those that have started without settings have the same ids, and often the same number of entries.
-async fn are_twins([a, b]: [&Connection; 2], status: &MemberStatus) -> Option<bool> {
+async fn are_twins(a: &Connection, b: &Connection, status: &MemberStatus) -> Option<bool> {
     let (ours, theirs) = tokio::try_join!(a.members(READ_TIMEOUT), b.members(READ_TIMEOUT)).ok()?;
     let ([ours], [theirs]) = (ours.as_slice(), theirs.as_slice()) else { return None };
     if ours != theirs {

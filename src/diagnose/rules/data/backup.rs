@@ -47,7 +47,9 @@ fn no_backup(input: &Evidence<'_>, found: &mut FindingCollector) {
             report_old_snapshot(age, file, found);
         }
         LatestSnapshot::Taken { verified: false, .. } => report_unverified_snapshot(file, found),
-        LatestSnapshot::Taken { verified: true, drill_age, .. } => report_missing_drill(drill_age, file, found),
+        LatestSnapshot::Taken { verified: true, drill_age, .. } => {
+            report_missing_drill(drill_age, file, found);
+        }
         LatestSnapshot::OfOtherTool { .. } | LatestSnapshot::Unknown => {}
     }
 }

@@ -1,12 +1,12 @@
 //! Rules about members that contradict each other.
 //!
-//! - Different data is critical. The polls show it as different revisions after the same entries, and a hash check
-//!   as different hashes. Each of the two gives its own finding.
+//! - Different data is critical. The polls show it as different revisions after the same entries, and a hash
+//!   check as different hashes. Each of the two gives its own finding.
 //! - A member with another member list is critical.
 //! - Two leaders in one term are a warning.
 //!
-//! Example: a hash check has found that m3 differs from m1 and m2. The finding is about m3. It ends when m3 is
-//! replaced, because the new member has another id.
+//! Example: a hash check has found that m3 differs from m1 and m2. The finding is about m3. It ends when m3
+//! is replaced, because the new member has another id.
 
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::{Hazard, RuleId};

@@ -1,7 +1,8 @@
 //! Rules about a cluster that has lost data, although its members may respond.
 //!
-//! **The cluster has changed** if its id differs from that of an earlier run, or its revision is lower. That is
-//! critical. With endpoints that the user has typed it is a note, because they can lead to another cluster.
+//! **The cluster has changed** if its id differs from that of an earlier run, or its revision is lower. That
+//! is critical. With endpoints that the user has typed it is a note, because they can lead to another
+//! cluster.
 //! The first case that applies gives the steps:
 //! 1. Typed endpoints: check them.
 //! 2. The member of this host has a quorum, and its files show a repair: do that repair.
@@ -9,6 +10,9 @@
 //! 4. A former member is down, and may have the lost writes: keep it stopped.
 //! 5. The cluster is still empty, and this host has no files of a member: restore a snapshot.
 //! 6. Check the keys, and accept the change.
+//!
+//! There is no finding if another etcd has the port of the member of this host. There is also none if that
+//! member has no quorum, and must join the cluster or has data to save.
 //!
 //! Example: m1 and m2 have started empty, m3 is down, and etcdtop runs on a laptop. Case 4 applies, and not
 //! case 5: a restore would lose the writes that only m3 has.
@@ -93,7 +97,11 @@ fn is_still_empty(view: &ClusterView, change: &ClusterChange) -> bool {
 }
 
 /// `evidence` is `None` unless this host has the files of a member.
-fn advise_on_change(input: &Evidence<'_>, change: &ClusterChange, evidence: Option<&RepairEvidence>) -> NextStep {
+fn advise_on_change(
+    input: &Evidence<'_>,
+    change: &ClusterChange,
+    evidence: Option<&RepairEvidence>,
+) -> NextStep {
     let view = input.view;
     if !change.is_alarm {
         return "check that these endpoints lead to the cluster that you mean".into();
@@ -140,7 +148,8 @@ fn advise_on_stopped_members(view: &ClusterEvidence) -> Option<NextStep> {
         return None;
     }
     if !view.installation().row().can_inspect_host {
-        let keep = sentence!("keep etcd stopped on {}, and copy that data: it may have the lost writes", down);
+        let keep =
+            sentence!("keep etcd stopped on {}, and copy that data: it may have the lost writes", down);
         return Some(keep.into());
     }
     let keep = sentence!("keep etcd stopped on {}: that data may have the lost writes", &down);

@@ -11,11 +11,11 @@
 //! There is no such finding if this cluster is the rest of a half-done restore: `restore.rs` reports that.
 //!
 //! Without such a finding, and if the member of this host has a quorum, the rule looks at its former members.
-//! If they have a quorum of their own, that is critical. If they only run, and this host was restored, it is a
-//! warning.
+//! If they have a quorum of their own, that is critical. If they only run, and this host was restored, it is
+//! a warning.
 //!
-//! Example: `recover quorum` has made m1 a new cluster. m2 returns with its old data: a warning. Then m3 returns
-//! too, and the two have a quorum: "two clusters accept writes".
+//! Example: `recover quorum` has made m1 a new cluster. m2 returns with its old data: a warning. Then m3
+//! returns too, and the two have a quorum: "two clusters accept writes".
 
 use super::split::{is_empty_cluster, is_left_behind};
 use crate::diagnose::evidence::Evidence;
@@ -79,7 +79,8 @@ fn report_separate_member(view: &ClusterEvidence, m: &MemberView, found: &mut Fi
         found.add(Severity::Critical, m.id, line, advise_on_two_clusters().with_copies(list_members(view)));
     } else {
         let line = sentence!("{} is a separate cluster at revision {revision}, without {}", m, ours);
-        let next = view.installation().diagnose_advice("the other hosts").after(sentence!("keep {} running", m));
+        let next =
+            view.installation().diagnose_advice("the other hosts").after(sentence!("keep {} running", m));
         found.add(Severity::Critical, m.id, line, next);
     }
 }
@@ -110,7 +111,11 @@ fn report_former_members(view: &ClusterEvidence, evidence: &RepairEvidence, foun
     }
 }
 
-fn report_members_with_old_data(view: &ClusterEvidence, evidence: &RepairEvidence, found: &mut FindingCollector) {
+fn report_members_with_old_data(
+    view: &ClusterEvidence,
+    evidence: &RepairEvidence,
+    found: &mut FindingCollector,
+) {
     let old = Sentence::from_names(old_members(evidence).into_iter().map(Peer::label)).with_rows(view);
     if !evidence.own.is_restored() || old.is_empty() {
         return;

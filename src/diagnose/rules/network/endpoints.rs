@@ -259,7 +259,8 @@ fn report_unmatched_endpoint(view: &ClusterEvidence, m: &MemberView, found: &mut
 
 fn advise_on_unmatched_endpoint(view: &ClusterEvidence, m: &MemberView) -> NextStep {
     if m.is_in_pod() {
-        return NextStep::from("wait until it has joined").then("if the pod was removed, start etcdtop again");
+        return NextStep::from("wait until it has joined")
+            .then("if the pod was removed, start etcdtop again");
     }
     if view.container_of(m).is_some() {
         return "add it as a member, or remove its container".into();

@@ -6,8 +6,8 @@
 //! 2. It is connected to a peer that runs or is new, and packets are lost.
 //! 3. It waits, no link works, and no peer that lists it connects to it.
 //!
-//! Example: m1 has no leader. It is connected to m2 and m3, which respond, and neither connects to m1. The finding
-//! is "m1 gets no connection at its peer URL" (3).
+//! Example: m1 has no leader. It is connected to m2 and m3, which respond, and neither connects to m1. The
+//! finding is "m1 gets no connection at its peer URL" (3).
 
 use itertools::Itertools;
 

@@ -1,14 +1,15 @@
 //! Rules about members that run, and cannot connect to each other. They read the probes of the peer URLs.
 //!
 //! - **A peer certificate is wrong** if it has expired, or lacks the address of its peer URL.
-//! - **A peer port is closed** if its probe fails. A firewall that admits only the members is normal. So from another
-//!   host, the port counts only if its member waits for its peers, and another port is open or all are closed.
+//! - **A peer port is closed** if its probe fails. A firewall that admits only the members is normal. So from
+//!   another host, the port counts only if its member waits for its peers, and another port is open or all
+//!   are closed.
 //!   Without a closed port, `peer_links.rs` looks for a fault in the connections of this host.
 //!
 //! A finding is critical if a member waits for its peers because of the fault. Otherwise it is a warning.
 //!
-//! Example: on the host of m1, the probe of m3 times out. If m3 is healthy, that is a warning. If m3 has no leader,
-//! it is critical.
+//! Example: on the host of m1, the probe of m3 times out. If m3 is healthy, that is a warning. If m3 has no
+//! leader, it is critical.
 
 use itertools::Itertools;
 
@@ -121,7 +122,11 @@ fn own_certificate_file<'a>(view: &'a ClusterEvidence, probe: &PeerProbe) -> Opt
     view.local_etcd.as_ref()?.certificates.iter().find(|file| file.role == CertificateRole::Peer)
 }
 
-fn describe_own_certificate(view: &ClusterEvidence, probe: &PeerProbe, file: &CertificateFile) -> (Sentence, NextStep) {
+fn describe_own_certificate(
+    view: &ClusterEvidence,
+    probe: &PeerProbe,
+    file: &CertificateFile,
+) -> (Sentence, NextStep) {
     let installation = view.installation();
     if let Some(CertificateState::Expired(at)) = probe.certificate {
         let line = format!("the peer certificate {} expired on {}", file.path, at.strftime("%F"));
@@ -135,7 +140,8 @@ fn describe_own_certificate(view: &ClusterEvidence, probe: &PeerProbe, file: &Ce
 fn describe_remote_certificate(view: &ClusterEvidence, m: &ProbedMember<'_>) -> (Sentence, NextStep) {
     let diagnose = view.installation().diagnose_advice("its host").only_if("if that is not enough");
     if let Some(CertificateState::Expired(at)) = m.probe.certificate {
-        let line = sentence!("the peer certificate of {} expired on {}", m.name(), at.strftime("%F").to_string());
+        let line =
+            sentence!("the peer certificate of {} expired on {}", m.name(), at.strftime("%F").to_string());
         return (line, NextStep::from("renew the certificate").then(diagnose));
     }
     let doubt = if m.probe.is_guessed { "probably " } else { "" };
@@ -192,7 +198,8 @@ fn is_closed(view: &ClusterEvidence, m: &ProbedMember<'_>) -> bool {
         return is_on_member(view) || m.row.may_wait_for_peers();
     }
     // The rule `local_member_down` reports wrong settings, and an exit.
-    let should_listen = view.local_etcd.as_ref().is_none_or(|etcd| etcd.peering.listens_at_peer_url && !has_exited(etcd));
+    let should_listen =
+        view.local_etcd.as_ref().is_none_or(|etcd| etcd.peering.listens_at_peer_url && !has_exited(etcd));
     // Only a refusal counts, because a host behind NAT may not reach its own public address.
     should_listen && m.probe.state == PortState::Refused
 }
@@ -209,7 +216,8 @@ fn has_exited(etcd: &LocalEtcd) -> bool {
 
 /// Another program or a proxy can accept connections at the client port too.
 fn is_known_to_run(evidence: &ClusterEvidence, m: &ProbedMember<'_>) -> bool {
-    let has_local_process = m.probe.is_own && evidence.local_etcd.as_ref().is_some_and(|etcd| etcd.has_process());
+    let has_local_process =
+        m.probe.is_own && evidence.local_etcd.as_ref().is_some_and(|etcd| etcd.has_process());
     m.row.state.is_responding() || m.row.has_peers == Some(true) || has_local_process
 }
 
@@ -233,8 +241,9 @@ fn describe_failure(
     group: &[ProbedMember<'_>],
 ) -> (Sentence, NextStep) {
     let ports = group.iter().filter_map(|m| m.probe.url.tcp_port()).unique().join(", ");
-    let names =
-        Part::Members(group.iter().map(ProbedMember::name).sorted_by(|a, b| a.label().cmp(b.label())).collect_vec().into());
+    let names = Part::Members(
+        group.iter().map(ProbedMember::name).sorted_by(|a, b| a.label().cmp(b.label())).collect_vec().into(),
+    );
     let hosts = group.iter().map(|m| printable(m.probe.url.host())).sorted().dedup().join(", ");
     let addresses = group.iter().map(|m| m.probe.url.host_and_port()).sorted().dedup().join(", ");
     // If the client port answers at the same address, the address and its route are good.
@@ -265,8 +274,7 @@ fn describe_failure(
     if !is_running && state == PortState::Refused {
         open = open.after("check that etcd runs there, and that no other program has its ports");
     }
-    if is_on_member(evidence) && group.iter().all(|m| !m.probe.is_guessed)
-    {
+    if is_on_member(evidence) && group.iter().all(|m| !m.probe.is_guessed) {
         let problem = format!(", but the peer port is closed to this host ({state}): {addresses}");
         (sentence!("{}{}{}", seen, names, problem), open)
     } else {
@@ -280,14 +288,14 @@ fn describe_failure(
 fn probed(evidence: &ClusterEvidence) -> Vec<ProbedMember<'_>> {
     let mut members = Vec::new();
     for row in evidence.members.iter().filter(|m| m.may_wait_for_peers() || m.state.is_healthy()) {
-        if let Some(probe) = evidence.peer_probes.iter().find(|p| row.endpoint.as_ref() == Some(&p.endpoint)) {
+        if let Some(probe) = evidence.peer_probes.iter().find(|p| row.endpoint.as_ref() == Some(&p.endpoint))
+        {
             members.push(ProbedMember { row, probe });
         }
     }
     members.sort_by_key(|m| !m.probe.is_own);
     members
 }
-
 
 /// Returns the members that wait because of the `faulty` ones: these themselves, and all if the quorum needs
 /// them.

@@ -4,11 +4,12 @@
 //! first case that applies. These cases protect the data and the quorum:
 //! - A member that is down may have the only copy of lost writes. Then its first step is "do not start it".
 //! - A member that is stopped on another host is started only after a check of its data there.
-//! - A hung member is not restarted during an outage, during an operation, or if the quorum may need its vote.
+//! - A hung member is not restarted during an outage, during an operation, or if the quorum may need its
+//!   vote.
 //!
-//! Example: m3 is hung, and m1 and m2 are healthy. That is critical. The steps find the cause, and the last one
-//! is "if it stays hung, restart this member". If m2 is hung too and m1 still has a leader, the last step is
-//! "do not restart it".
+//! Example: m3 is hung, and m1 and m2 are healthy. That is critical. The steps find the cause, and the last
+//! one is "if it stays hung, restart this member". If m2 is hung too and m1 still has a leader, the last step
+//! is "do not restart it".
 
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
@@ -20,8 +21,8 @@ use crate::model::{
     ClusterEvidence, ClusterView, Endpoint, MemberState, MemberView, Part, Sentence, Severity, sentence,
 };
 
-/// A member that loads its data, or a learner that has not started, is a note. A voter that has not started is
-/// a warning. All other states are critical. In an outage, only that learner is still a note.
+/// A member that loads its data, or a learner that has not started, is a note. A voter that has not started
+/// is a warning. All other states are critical. In an outage, only that learner is still a note.
 pub fn severity_of(view: &ClusterEvidence, m: &MemberView) -> Severity {
     match m.state {
         MemberState::Unstarted if m.learner => Severity::Note,
@@ -98,7 +99,8 @@ fn advise_on_refusal(view: &ClusterEvidence, m: &MemberView) -> NextStep {
         return check_and_start;
     }
     // `kubeadm reset` leaves the member in the list if it cannot reach the cluster.
-    let remove = NextStep::shell("if the host was reset, see how to remove it", "etcdtop member remove --help");
+    let remove =
+        NextStep::shell("if the host was reset, see how to remove it", "etcdtop member remove --help");
     check_and_start.then(remove)
 }
 
@@ -180,7 +182,8 @@ fn advise_on_unstarted(view: &ClusterEvidence, m: &MemberView) -> NextStep {
     let is_managed = view.installation_of(m).kind.is_managed();
     let remove = member_command("remove", m);
     if m.learner && is_managed {
-        return NextStep::from("wait until it has joined").then(view.cause_advice(m).only_if("if it does not"));
+        return NextStep::from("wait until it has joined")
+            .then(view.cause_advice(m).only_if("if it does not"));
     }
     if m.learner {
         return NextStep::new("start it, or remove it", remove);
@@ -254,7 +257,6 @@ pub fn advise_on_waiting(view: &ClusterView) -> Sentence {
 pub fn advise_on_restarts(view: &ClusterEvidence, m: &MemberView) -> NextStep {
     view.cause_advice(m).only_if("because etcd exits")
 }
-
 
 pub fn check_certificates() -> NextStep {
     NextStep::etcdtop("check certificates", "config show")

@@ -1,10 +1,11 @@
-//! Finds the voters that the member of this host waits for. Until it has a quorum, only its db has the member list.
+//! Finds the voters that the member of this host waits for. Until it has a quorum, only its db has the member
+//! list.
 //!
-//! A voter is missing if it does not run, or has never joined. There is a result only if the data of this host is
-//! good and complete, and `choose_repair` has chosen one of these:
+//! A voter is missing if it does not run, or has never joined. There is a result only if the data of this
+//! host is good and complete, and `choose_repair` has chosen one of these:
 //! - Start the others. If one of them is unreachable, the first step checks the network.
-//! - Make a new cluster, while a voter has never joined. The first start of that voter loses nothing, so it is the
-//!   step here.
+//! - Make a new cluster, while a voter has never joined. The first start of that voter loses nothing, so it
+//!   is the step here.
 //!
 //! Example: m1 restarts while m2 is stopped and m3 is unreachable. The states are
 //! "m2 refuses connections; m3 does not respond". The steps check the network, and then start m2 and m3.

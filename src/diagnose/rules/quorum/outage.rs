@@ -3,14 +3,15 @@
 //! `ClusterView::outage` decides which of the three applies. Each finding is critical.
 //!
 //! - **Unreachable:** no voter responds. The finding has the first cause that applies, in the order of
-//!   `unreachable`. There is no finding if this host has found the quorum at the peer URLs of its stopped member.
+//!   `unreachable`. There is no finding if this host has found the quorum at the peer URLs of its stopped
+//!   member.
 //! - **Quorum lost:** too few voters respond. If a voter responds, the steps are to save a snapshot, and then
 //!   to repair the others. A verified snapshot of the current revision makes the first step needless.
 //!   There is no finding if some members run as a second cluster with data: other rules report that.
 //! - **No leader:** enough voters respond, and none of them has a leader.
 //!
-//! In the last two cases, the unreachable voters can be a quorum on the other side of a partition. If they are
-//! enough for that, the first step is to check the cluster from another host.
+//! In the last two cases, the unreachable voters can be a quorum on the other side of a partition. If they
+//! are enough for that, the first step is to check the cluster from another host.
 //!
 //! Example: m1 responds without a leader. If m2 and m3 refuse connections, the finding is "quorum lost", and
 //! the first step saves a snapshot. If they are unreachable, it is "m1 is cut off, or m2, m3 are down".
@@ -197,7 +198,8 @@ fn advise_on_unreachable(view: &ClusterEvidence, failing: &[&MemberView]) -> Nex
         if failing.iter().any(|m| m.may_wait_for_peers()) {
             return NextStep::from(advise_on_waiting(view)).then(read_log);
         }
-        return NextStep::from("check the disk: etcd runs and does not respond, as with hung I/O").then(read_log);
+        return NextStep::from("check the disk: etcd runs and does not respond, as with hung I/O")
+            .then(read_log);
     }
     if are_all_in(failing, &[Refused, Hung, Starting, Restarting]) {
         return "first repair the members that refuse connections: the others may wait for a quorum".into();
@@ -244,7 +246,8 @@ fn quorum_lost(input: &Evidence<'_>, found: &mut FindingCollector) {
 
 fn advise_on_lost_quorum(input: &Evidence<'_>, responding: Vec<&MemberView>) -> NextStep {
     // After a restart, a member answers no client until there is a quorum. Then no snapshot is possible.
-    let repair = sentence!("repair the other voters, and meanwhile do not restart {}", Part::members(responding));
+    let repair =
+        sentence!("repair the other voters, and meanwhile do not restart {}", Part::members(responding));
     let saved_revision = input.sources.backup_revision;
     if saved_revision.is_some() && saved_revision == input.view.revision {
         return repair.into();

@@ -75,7 +75,8 @@ pub fn find_cause(evidence: &ClusterEvidence, m: &MemberView) -> Option<PodCause
 fn advise_on_missing_pod(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
     let installation = evidence.installation_of(m);
     if installation.stateful_set.is_some() {
-        return installation.shell_step("check replicas and events", "{kubectl} describe statefulset {stateful_set}");
+        return installation
+            .shell_step("check replicas and events", "{kubectl} describe statefulset {stateful_set}");
     }
     if installation.row().can_inspect_host {
         return evidence.cause_advice(m);
@@ -148,7 +149,8 @@ fn advise_on_known_cause(evidence: &ClusterEvidence, m: &MemberView, cause: Caus
     }
     // From here on, the member needs new data.
     if evidence.outage().is_some() {
-        let new_cluster = installation.new_cluster_step("if no majority can start", "the host with the newest data");
+        let new_cluster =
+            installation.new_cluster_step("if no majority can start", "the host with the newest data");
         return NextStep::from("keep all volumes").then(new_cluster);
     }
     let has_joined = m.listed && m.state != MemberState::Unstarted;

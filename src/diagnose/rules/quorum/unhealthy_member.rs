@@ -1,10 +1,11 @@
 //! The rule about members that do not respond, or have no leader.
 //!
-//! Each such member gets its own finding, so that each can end on its own. More than three members in the same
-//! state share one finding, unless the state of a pod is known. `advice.rs` chooses the severity and the steps,
-//! and leaves out the members that the finding of an outage covers.
+//! Each such member gets its own finding, so that each can end on its own. More than three members in the
+//! same state share one finding, unless the state of a pod is known. `advice.rs` chooses the severity and the
+//! steps, and leaves out the members that the finding of an outage covers.
 //!
-//! A known cause replaces the general words and steps. A signal that shows a stall wins over the state of a pod.
+//! A known cause replaces the general words and steps. A signal that shows a stall wins over the state of a
+//! pod.
 //!
 //! These members get no finding of their own here:
 //! - Members that look hung at the limit of open files. They share the finding of `file_limit.rs`.
@@ -25,23 +26,21 @@ use crate::model::log::Cause;
 use crate::model::units::age;
 use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView, Part, Sentence, Term, sentence};
 
-pub const RULES: &[Rule] = &[
-    Rule {
-        id: RuleId::MemberNotServing,
-        meaning: "An unhealthy voter still counts for the quorum. The cluster works only while a majority \
+pub const RULES: &[Rule] = &[Rule {
+    id: RuleId::MemberNotServing,
+    meaning: "An unhealthy voter still counts for the quorum. The cluster works only while a majority \
         of the voters is healthy.",
-        past: Past::OfMembers("did not respond or had no leader"),
-        pane: Pane::Log,
-        find: unhealthy_members,
-        // The member may have hung in one episode, and crashed in another.
-        past_of_episodes: Some(Past::OfMembers("became unhealthy")),
-        role: Some(OutageRole::MissingMember),
-        layer: Some(Layer::Raft),
-        is_symptom,
-        has_own_event: true,
-        ..Rule::DEFAULT
-    },
-];
+    past: Past::OfMembers("did not respond or had no leader"),
+    pane: Pane::Log,
+    find: unhealthy_members,
+    // The member may have hung in one episode, and crashed in another.
+    past_of_episodes: Some(Past::OfMembers("became unhealthy")),
+    role: Some(OutageRole::MissingMember),
+    layer: Some(Layer::Raft),
+    is_symptom,
+    has_own_event: true,
+    ..Rule::DEFAULT
+}];
 
 /// More members in one state share a finding.
 const MAX_SEPARATE_FINDINGS: usize = 3;

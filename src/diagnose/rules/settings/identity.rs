@@ -1,16 +1,16 @@
 //! The settings of the first start, and the address that a distribution has chosen, against the member list.
 //!
-//! **Started alone:** the cluster has one member, its `--initial-cluster` names others, and its cluster id shows a
-//! first start without them. That is critical if one of the others runs. Otherwise it is a warning with etcd's default
-//! peer URL, and a note with another one.
+//! **Started alone:** the cluster has one member, its `--initial-cluster` names others, and its cluster id
+//! shows a first start without them. That is critical if one of the others runs. Otherwise it is a warning
+//! with etcd's default peer URL, and a note with another one.
 //!
 //! **The peer URL differs** between the settings and the member list. There is no finding during an outage.
 //! - The list has a loopback URL: a warning, or a note for an only member with the default URL.
 //! - The URL in the list may still work, or the host lacks the address in the settings: a note.
 //! - Otherwise it is a warning.
 //!
-//! Example: a package has started etcd on three hosts before it was configured. Each host then reports that its member
-//! "is a cluster of its own", which is critical.
+//! Example: a package has started etcd on three hosts before it was configured. Each host then reports that
+//! its member "is a cluster of its own", which is critical.
 
 use itertools::Itertools;
 
@@ -135,7 +135,8 @@ fn advise_on_keeping_own_data(m: &ConfiguredMember<'_>, others: &str, first_peer
     let keep = sentence!("to keep the data of {} and lose that of {others}", m.row);
     let urls = m.unlisted_peer_urls();
     if !urls.is_empty() {
-        return save.then(NextStep::new(keep.with(", run this and diagnose again"), update_command(m.row, &urls)));
+        return save
+            .then(NextStep::new(keep.with(", run this and diagnose again"), update_command(m.row, &urls)));
     }
     let (name, url) = first_peer;
     let add = format!("member add {} --peer-urls={}", shell_quoted(name), shell_quoted(url));

@@ -1,7 +1,7 @@
 //! The TLS settings, against their files and the listeners.
 //!
-//! A problem of a certificate or key is a warning, or a note if it may be harmless. A listener without TLS is a note
-//! if its setting for client certificates is on, and it is not on loopback.
+//! A problem of a certificate or key is a warning, or a note if it may be harmless. A listener without TLS is
+//! a note if its setting for client certificates is on, and it is not on loopback.
 //!
 //! Example: the peer certificate lacks its host. That is a warning, but a note in a cluster of one member.
 
@@ -31,8 +31,13 @@ pub fn problems(input: &Evidence<'_>, found: &mut FindingCollector) {
     found.join_common(input.view);
 }
 
-fn may_be_harmless(view: &ClusterView, m: &ConfiguredMember<'_>, setting: &str, problem: &TlsProblem) -> bool {
-    // etcd does not start with these.
+fn may_be_harmless(
+    view: &ClusterView,
+    m: &ConfiguredMember<'_>,
+    setting: &str,
+    problem: &TlsProblem,
+) -> bool {
+    // No TLS connection works with these.
     if matches!(problem, TlsProblem::MissingFile | TlsProblem::OtherKey) {
         return false;
     }

@@ -1,12 +1,13 @@
 //! Rules about the alarms of etcd. Each alarm is critical, and the rule chooses its steps.
 //!
-//! **CORRUPT** is disarmed only after a hash check that is less than a minute old, is at the current revision, and
-//! has found the same data on every member. If a check has found different data, its steps come first.
+//! **CORRUPT** is disarmed only after a hash check that is less than a minute old, is at the current
+//! revision, and has found the same data on every member. If a check has found different data, its steps come
+//! first.
 //! Otherwise the step is a hash check.
 //!
 //! **NOSPACE** while a db takes at least 90% of its quota. The first case that applies:
-//! 1. Live keys, or a long retention, fill at least half of the quota, and a larger quota of another member would
-//!    not help. The finding names that cause, and its steps also keep the alarm from returning.
+//! 1. Live keys, or a long retention, fill at least half of the quota, and a larger quota of another member
+//!    would not help. The finding names that cause, and its steps also keep the alarm from returning.
 //! 2. Only the user can free space, for example with a larger quota: do that, then disarm.
 //! 3. Compact, defragment and disarm.
 //!
@@ -15,8 +16,8 @@
 //! 2. Every db is known to be below its quota: only disarm.
 //! 3. Compact, defragment and disarm.
 //!
-//! Example: m3 has raised NOSPACE and is down, and m1 and m2 were defragmented. The step is to start and defragment
-//! m3, because it would raise the alarm again.
+//! Example: m3 has raised NOSPACE and is down, and m1 and m2 were defragmented. The step is to start and
+//! defragment m3, because it would raise the alarm again.
 
 use std::time::Duration;
 
@@ -101,7 +102,9 @@ fn corrupt(input: &Evidence<'_>, found: &mut FindingCollector) {
     finding.cause = Some(Cause::Corruption);
     finding.past_statement = sentence!("CORRUPT was raised by {}", raisers);
     if is_of_whole_cluster(input.view, AlarmKind::Corrupt) {
-        finding.add_evidence("etcd names no member: the data differs, and no majority shows which member is wrong");
+        finding.add_evidence(
+            "etcd names no member: the data differs, and no majority shows which member is wrong",
+        );
     }
 }
 
@@ -174,7 +177,8 @@ fn advise_on_full_db(input: &Evidence<'_>, db: &QuotaUse<'_>) -> NoSpaceAdvice {
     NoSpaceAdvice { effect, next }
 }
 
-/// Returns `None` unless live keys or a long retention fill the db. Then a recovery alone does not help for long.
+/// Returns `None` unless live keys or a long retention fill the db. Then a recovery alone does not help for
+/// long.
 fn advise_on_too_much_data(input: &Evidence<'_>, db: &QuotaUse<'_>) -> Option<NoSpaceAdvice> {
     let in_use = db.member.in_use()?;
     let share_in_use = in_use.share_of(db.quota);

@@ -2,11 +2,11 @@
 //!
 //! - A member that another client defragments now is a warning. Several voters share one finding.
 //!   It is critical if all voters are being defragmented.
-//! - Three or more long defragmentations of a member within an hour are a warning, if they still go on and reclaim
-//!   little. If the gain is unknown, they must be less than 5 min apart.
+//! - Three or more long defragmentations of a member within an hour are a warning, if they still go on and
+//!   reclaim little. If the gain is unknown, they must be less than 5 min apart.
 //!
-//! Example: a job defragments m1 every minute, and each run blocks it for 5 s and reclaims 1 MiB. The third run gives
-//! the warning. It ends when the job has missed two runs.
+//! Example: a job defragments m1 every minute, and each run blocks it for 5 s and reclaims 1 MiB. The third
+//! run gives the warning. It ends when the job has missed two runs.
 
 use std::time::Duration;
 

@@ -1,10 +1,10 @@
 //! The rule about the disk of a member on this host.
 //!
-//! A data disk or a WAL disk with less free space than four WAL segments (256 MB) is a warning. So is a data disk
-//! with too little space for a defragmentation. Less than one segment (64 MB) is critical.
+//! A data disk or a WAL disk with less free space than four WAL segments (256 MiB) is a warning. So is a data
+//! disk with too little space for a defragmentation. Less than one segment (64 MiB) is critical.
 //!
-//! Example: a db has 1 GB in use, and its disk has 500 MB free. That is a warning. During an operation, or while the
-//! member does not respond, it is no finding.
+//! Example: a db has 1 GB in use, and its disk has 500 MB free. That is a warning. During an operation, or
+//! while the member does not respond, it is no finding.
 
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;

@@ -1,7 +1,7 @@
 //! Rules about the quota: a db near it, a db that grows towards it, and the setting itself.
 //!
-//! - A db above 80% of its quota is a warning, and above 95% it is critical. All members share one finding, and the
-//!   fullest decides. With a NOSPACE alarm there is none, because `alarms.rs` reports the sizes.
+//! - A db above 80% of its quota is a warning, and above 95% it is critical. All members share one finding,
+//!   and the fullest decides. With a NOSPACE alarm there is none, because `alarms.rs` reports the sizes.
 //! - A db that will reach its quota within 4 h is a warning.
 //! - Different quotas are a warning. A quota above 8 GiB, or no quota, is a note.
 //!
@@ -11,8 +11,8 @@
 //! 3. Live keys fill it: raise the quota, or delete keys.
 //! 4. Compact, then defragment. If auto-compaction keeps too much, also shorten its retention.
 //!
-//! Example: all quotas are 2 GiB, and a db has 1.8 GiB, of which 0.5 GiB are in use. 90% is a warning, and the step
-//! is to defragment (2).
+//! Example: all quotas are 2 GiB, and a db has 1.8 GiB, of which 0.5 GiB are in use. 90% is a warning, and
+//! the step is to defragment (2).
 
 use itertools::Itertools;
 

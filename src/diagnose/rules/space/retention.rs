@@ -1,7 +1,7 @@
 //! Compares what the auto-compaction keeps with what the quota holds.
 //!
-//! A retention is too long if old revisions fill the db, and a shorter value would help. The suggested value keeps
-//! about a quarter of the quota: a power of ten for a count, and 1 to 60 min for a period.
+//! A retention is too long if old revisions fill the db, and a shorter value would help. The suggested value
+//! keeps about a quarter of the quota: a power of ten for a count, and 1 to 60 min for a period.
 //!
 //! Example: a retention of 1 h has filled the whole quota. The suggestion is `15m`.
 

@@ -5,9 +5,9 @@
 //! - the configured retention explains them;
 //! - NOSPACE is raised, and most revisions have created a key, so a compaction frees little.
 //!
-//! More than 100,000 revisions are a warning when nothing was compacted for 75 min, or for 25 h if all members have
-//! restarted since the last compaction. Everything else is a note.
-//! A member of this host also gets a note if both its settings and those of the API server turn compaction off.
+//! More than 100,000 revisions are a warning when nothing was compacted for 75 min, or for 25 h if all
+//! members have restarted since the last compaction. Everything else is a note. A member of this host also
+//! gets a note if both its settings and those of the API server turn compaction off.
 //!
 //! Example: 500,000 revisions are kept, and the last compaction was 3 h ago. That is a warning.
 //! With `--auto-compaction-retention=24h` there is no finding.
@@ -103,7 +103,9 @@ fn is_as_configured(input: &Evidence<'_>, kept: u64, uncompacted_for: Duration) 
         None => false,
         Some(Retention::Period(time)) => uncompacted_for < time.saturating_add(MAX_COMPACTION_AGE),
         // etcd never reaches a count that was meant as a duration. In a full db, `retention.rs` reports it.
-        Some(Retention::Revisions(count)) if count >= 1_000_000_000 && !is_full_of_old_revisions(input) => false,
+        Some(Retention::Revisions(count)) if count >= 1_000_000_000 && !is_full_of_old_revisions(input) => {
+            false
+        }
         Some(Retention::Revisions(count)) => kept / 2 < count,
     }
 }
