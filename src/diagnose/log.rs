@@ -6,8 +6,8 @@
 //! - It was expected: the member was stopping, or was in a defragmentation or an operation.
 //!
 //! The lines of one cause get the severity of its row in `etcd-causes.toml` if they are frequent and lasting,
-//! or show a stall of the disk. For a healthy member, that is at most a warning. Fewer lines are a note or
-//! nothing.
+//! or show a stall of the disk. For a healthy member, that is at most a warning.
+//! Fewer lines are a note or nothing.
 //! Slow requests and late heartbeats need repeated delays of a second. `JudgedLog::severity` has all cases.
 //!
 //! Example: a healthy member has logged one fsync of 4 s, 5 min ago. That is a stall, and so a warning. A

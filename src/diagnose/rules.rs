@@ -1,8 +1,8 @@
 //! The rules. Each is a pure function of the evidence and the signals, and reads no other rule.
 //!
 //! A rule is an entry in `RULES` of its file and a variant of `RuleId`.
-//! The tracker, the incident, plans, screens and `docs/reference/findings.md` read that entry, and name no
-//! rule.
+//! The tracker, the incident, plans, screens and `docs/reference/findings.md` read that entry,
+//! and name no rule.
 
 mod data;
 mod keys;

@@ -2,15 +2,15 @@
 //!
 //! - **Health:** each finding of `diagnose` above a note.
 //! - **Versions:** a member is critical if it is newer than the target, or would skip a minor version. A
-//!   patch release that is too old for the upgrade, or an earlier upgrade that is not complete, is a warning
-//!   or critical.
+//!   patch release that is too old for the upgrade, or an earlier upgrade that is not complete,
+//!   is a warning or critical.
 //! - **Backup:** a warning without a recent, verified snapshot.
-//! - **Flags** of the members on this host: critical if the target does not start with one, a warning if it
-//!   ignores one.
+//! - **Flags** of the members on this host: critical if the target does not start with one,
+//!   a warning if it ignores one.
 //! - **Data:** see `from_3_5.rs` and `from_3_6.rs`.
 //!
-//! Example: all members run 3.5.30, and the target is 3.7. That is critical, and the step is to upgrade to
-//! 3.6 first.
+//! Example: all members run 3.5.30, and the target is 3.7.
+//! That is critical, and the step is to upgrade to 3.6 first.
 
 mod check;
 mod evidence;

@@ -1,8 +1,8 @@
 //! Rules about certificates.
 //!
 //! A certificate or a CA is a warning in its last 30 days, and critical in its last 7 days or when it has
-//! expired. A certificate with a short life is a warning only in the last quarter of it, and critical in the
-//! last tenth.
+//! expired. A certificate with a short life is a warning only in the last quarter of it,
+//! and critical in the last tenth.
 //! A member that responds, but fails new TLS connections, is critical.
 //!
 //! Example: a certificate has 20 days left. If it was issued for a year, that is a warning. If it was issued

@@ -1,17 +1,17 @@
-//! The one rule about all signals. `readings/judge.rs` decides whether a value is unusual, and how severe
-//! that is.
+//! The one rule about all signals.
+//! `readings/judge.rs` decides whether a value is unusual, and how severe that is.
 //!
 //! - A warning or a critical value is a finding. A note is one only if its signal has no warning limit, and
 //!   has its own step.
-//! - All members share one finding for each signal and method. It names only the members with the highest
-//!   severity.
+//! - All members share one finding for each signal and method.
+//!   It names only the members with the highest severity.
 //!   Problems that have ended share another one.
 //! - For slow links, the finding names the member that all of them have in common.
-//! - If the worst slow disk is that of the leader, and a healthy voter has a good one, the first step moves
-//!   the leader.
+//! - If the worst slow disk is that of the leader, and a healthy voter has a good one,
+//!   the first step moves the leader.
 //!
-//! Example: fsync is critical on m1, and a warning on m2. There is one finding, which is critical and names
-//! only m1.
+//! Example: fsync is critical on m1, and a warning on m2.
+//! There is one finding, which is critical and names only m1.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Recognises the data of Kubernetes by its content, because `--etcd-prefix` of the API server can have any
-//! value.
+//! Recognises the data of Kubernetes by its content,
+//! because `--etcd-prefix` of the API server can have any value.
 
 use memchr::memmem;
 

@@ -5,8 +5,8 @@
 //! other's applied index. Two members that break this rule in three polls in a row contradict each other.
 //!
 //! Example: all three members have applied entry 100. m1 and m2 have revision 90, and m3 has 88. m3
-//! contradicts a majority, so the conflict names it. With three different revisions, the conflict names no
-//! member.
+//! contradicts a majority, so the conflict names it.
+//! With three different revisions, the conflict names no member.
 
 use std::collections::BTreeMap;
 

@@ -2,8 +2,8 @@
 //! token, so two sites with the same address plan have the same cluster and member ids.
 //!
 //! A linearizable read returns after the member has applied everything that its cluster had committed before.
-//! If it still has applied less than another member had committed before the read, the two members are in
-//! different clusters.
+//! If it still has applied less than another member had committed before the read,
+//! the two members are in different clusters.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

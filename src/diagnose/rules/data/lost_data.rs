@@ -1,8 +1,8 @@
 //! Rules about a cluster that has lost data, although its members may respond.
 //!
 //! **The cluster has changed** if its id differs from that of an earlier run, or its revision is lower. That
-//! is critical. With endpoints that the user has typed it is a note, because they can lead to another
-//! cluster.
+//! is critical. With endpoints that the user has typed it is a note,
+//! because they can lead to another cluster.
 //! The first case that applies gives the steps:
 //! 1. Typed endpoints: check them.
 //! 2. The member of this host has a quorum, and its files show a repair: do that repair.

@@ -11,8 +11,8 @@
 //! There is no such finding if this cluster is the rest of a half-done restore: `restore.rs` reports that.
 //!
 //! Without such a finding, and if the member of this host has a quorum, the rule looks at its former members.
-//! If they have a quorum of their own, that is critical. If they only run, and this host was restored, it is
-//! a warning.
+//! If they have a quorum of their own, that is critical.
+//! If they only run, and this host was restored, it is a warning.
 //!
 //! Example: `recover quorum` has made m1 a new cluster. m2 returns with its old data: a warning. Then m3
 //! returns too, and the two have a quorum: "two clusters accept writes".

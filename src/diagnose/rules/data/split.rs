@@ -2,8 +2,8 @@
 //!
 //! `MemberView::separate` is set if another cluster responds at the URLs of a member. Example: the polls show
 //! m3 without a quorum, and m1 and m2 are such a cluster. If their member list has m3, then m3 is "left
-//! behind" by a restore. If m1 is alone and has far less data, it is an "empty cluster". Otherwise it is a
-//! "second cluster".
+//! behind" by a restore. If m1 is alone and has far less data, it is an "empty cluster".
+//! Otherwise it is a "second cluster".
 
 use crate::diagnose::finding::MemberKey;
 use crate::diagnose::repair::{Repair, choose_repair, repair_evidence};

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | a gRPC proxy | a warning if it hides all members, otherwise a note |
 //! | a load balancer that hides members | a warning if several members advertise it, otherwise a note |
-//! | a member that this host cannot reach | a note if other members are connected to it, otherwise a warning |
+//! | a member that this host cannot reach | a note if others are connected to it, otherwise a warning |
 //! | a member that runs, without metrics in Prometheus | a warning |
 //! | an endpoint of another cluster | critical |
 //! | an endpoint of no member, or of a removed one | a warning |

@@ -2,8 +2,8 @@
 //!
 //! - **A peer certificate is wrong** if it has expired, or lacks the address of its peer URL.
 //! - **A peer port is closed** if its probe fails. A firewall that admits only the members is normal. So from
-//!   another host, the port counts only if its member waits for its peers, and another port is open or all
-//!   are closed.
+//!   another host, the port counts only if its member waits for its peers,
+//!   and another port is open or all are closed.
 //!   Without a closed port, `peer_links.rs` looks for a fault in the connections of this host.
 //!
 //! A finding is critical if a member waits for its peers because of the fault. Otherwise it is a warning.

@@ -4,8 +4,8 @@
 //! first case that applies. These cases protect the data and the quorum:
 //! - A member that is down may have the only copy of lost writes. Then its first step is "do not start it".
 //! - A member that is stopped on another host is started only after a check of its data there.
-//! - A hung member is not restarted during an outage, during an operation, or if the quorum may need its
-//!   vote.
+//! - A hung member is not restarted during an outage, during an operation,
+//!   or if the quorum may need its vote.
 //!
 //! Example: m3 is hung, and m1 and m2 are healthy. That is critical. The steps find the cause, and the last
 //! one is "if it stays hung, restart this member". If m2 is hung too and m1 still has a leader, the last step

@@ -3,8 +3,8 @@
 //! - One voter, or an even number of voters, is a note. There is none while a member has failed.
 //! - Each learner is a note. A learner that has failed gets it only during an outage.
 //!
-//! Example: two voters and a learner give both notes. Their steps are to finish adding the learner, and to
-//! promote it.
+//! Example: two voters and a learner give both notes.
+//! Their steps are to finish adding the learner, and to promote it.
 
 use crate::advice::next_step::NextStep;
 use crate::diagnose::evidence::Evidence;

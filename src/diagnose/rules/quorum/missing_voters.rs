@@ -1,5 +1,5 @@
-//! Finds the voters that the member of this host waits for. Until it has a quorum, only its db has the member
-//! list.
+//! Finds the voters that the member of this host waits for.
+//! Until it has a quorum, only its db has the member list.
 //!
 //! A voter is missing if it does not run, or has never joined. There is a result only if the data of this
 //! host is good and complete, and `choose_repair` has chosen one of these:

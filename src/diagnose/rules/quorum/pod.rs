@@ -4,7 +4,7 @@
 //! |---|---|
 //! | runs | the error in its log with which etcd cannot join, if there is one |
 //! | does not run, but its member responds | none: the report is older than the last poll |
-//! | has exited or restarted | the first of: an OOM kill, an error at the exit, an error at the join, the exit code |
+//! | has exited or restarted | the first of: an OOM kill, an exit error, a join error, the exit code |
 //! | does not run for another reason | that reason, such as a missing image |
 //!
 //! For an error in the log, the step is to run `diagnose` on the node, if that can find more.

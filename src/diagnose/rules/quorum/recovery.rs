@@ -4,14 +4,14 @@
 //! - The quorum needs a voter that was never started.
 //! - Only learners respond, and the polls show no outage.
 //!
-//! With the files of a member on this host, `diagnose::repair` chooses the repair. This rule reports that
-//! choice:
+//! With the files of a member on this host, `diagnose::repair` chooses the repair.
+//! This rule reports that choice:
 //! - a new cluster, if there is an outage or only learners respond;
 //! - the start of the other members, only in a critical case.
 //!
 //! Each alternative to the choice is one more note. Without the files, the rule reports only a lost quorum
-//! with a responding voter, or an outage in which only learners respond. Its steps then lead to the host of a
-//! member.
+//! with a responding voter, or an outage in which only learners respond.
+//! Its steps then lead to the host of a member.
 //! There is no finding if some members already run as a second cluster with data.
 //!
 //! Example: m1 was the only voter, and a second one was added with a wrong peer URL. The finding is critical:

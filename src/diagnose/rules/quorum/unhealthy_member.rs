@@ -4,8 +4,8 @@
 //! same state share one finding, unless the state of a pod is known. `advice.rs` chooses the severity and the
 //! steps, and leaves out the members that the finding of an outage covers.
 //!
-//! A known cause replaces the general words and steps. A signal that shows a stall wins over the state of a
-//! pod.
+//! A known cause replaces the general words and steps.
+//! A signal that shows a stall wins over the state of a pod.
 //!
 //! These members get no finding of their own here:
 //! - Members that look hung at the limit of open files. They share the finding of `file_limit.rs`.

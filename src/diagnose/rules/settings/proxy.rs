@@ -1,7 +1,7 @@
 //! The HTTP proxy in the environment of etcd, against the peer URLs of the other members.
 //!
-//! A proxy that applies to a peer is a note. It is a warning if the member waits for its peers, and one of
-//! them runs.
+//! A proxy that applies to a peer is a note.
+//! It is a warning if the member waits for its peers, and one of them runs.
 //!
 //! Example: `HTTPS_PROXY` is set, `NO_PROXY` is `10.0.0.*`, and a peer is at `https://10.0.0.2:2380`. Go does
 //! not know that pattern, so the proxy applies.

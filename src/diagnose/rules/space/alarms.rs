@@ -1,8 +1,8 @@
 //! Rules about the alarms of etcd. Each alarm is critical, and the rule chooses its steps.
 //!
 //! **CORRUPT** is disarmed only after a hash check that is less than a minute old, is at the current
-//! revision, and has found the same data on every member. If a check has found different data, its steps come
-//! first.
+//! revision, and has found the same data on every member.
+//! If a check has found different data, its steps come first.
 //! Otherwise the step is a hash check.
 //!
 //! **NOSPACE** while a db takes at least 90% of its quota. The first case that applies:

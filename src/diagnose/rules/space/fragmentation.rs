@@ -1,12 +1,12 @@
 //! The rule about free pages in the db, which a defragmentation reclaims.
 //!
 //! `thresholds::fragmentation` judges each responding member, by its largest free part in the last 15 min.
-//! A large db with less than half in use is a warning, and smaller gains are a note. A learner is at most a
-//! note.
+//! A large db with less than half in use is a warning, and smaller gains are a note.
+//! A learner is at most a note.
 //!
 //! All members share one finding, because one rolling defragmentation ends it. It names learners only if no
-//! voter is fragmented. There is no finding if a db is near its quota, and the step for that is already to
-//! defragment.
+//! voter is fragmented.
+//! There is no finding if a db is near its quota, and the step for that is already to defragment.
 //!
 //! Example: m1 has a db of 1 GiB with 300 MiB in use, and m3 is down. That is a warning, and the step is
 //! "defragment when all members are healthy again".

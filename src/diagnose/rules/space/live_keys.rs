@@ -3,8 +3,8 @@
 //! 2. An estimate of these sizes: it is at least 50% of the bytes in use, or 30% if 3 agrees.
 //! 3. The counts in the metrics: there are fewer old revisions than a quarter of the keys.
 //!
-//! Example: a db has 100,000 keys and 10,000 old revisions, and no size is known. Live keys "seem to fill it"
-//! (3).
+//! Example: a db has 100,000 keys and 10,000 old revisions, and no size is known.
+//! Live keys "seem to fill it" (3).
 
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
