@@ -5,12 +5,15 @@
 
 mod check_list;
 mod checks;
+mod command_lines;
+mod directory_checks;
 mod execution;
 mod expected_cluster;
 mod guided;
 mod manual;
 mod old_cluster;
 mod plan;
+mod pod_checks;
 mod repair_check;
 mod report;
 mod request;

@@ -1,5 +1,14 @@
 //! Conditions that the steps of several operations have. A plan checks the same conditions as the engine.
 //! No I/O.
+//!
+//! A condition is met, not met yet (waiting can help), or failed (waiting does not help).
+//! The main one is [`check_member`]: a member must be healthy, with a known lag of at most 1,000 entries.
+//!
+//! | example | `check_member` |
+//! |---|---|
+//! | m2 is slow, with a lag of 20 | met |
+//! | m2 is down or hung, or its lag is 5,000 or unknown | not yet |
+//! | m2 has never joined, or this host has no route to it (unless kubectl provides the route) | failed |
 
 use std::fmt;
 
@@ -131,13 +140,17 @@ pub(in crate::ops) fn same_cluster(evidence: &ClusterEvidence, cluster: ClusterI
 
 /// Checks that the view is of the right cluster, and has exactly one leader.
 pub(in crate::ops) fn has_leader(evidence: &ClusterEvidence, cluster: ClusterId) -> Condition {
-    let differ = evidence.conflicts.iter().any(|c| matches!(c, Conflict::LeadersDiffer { .. }));
-    let leader = match evidence.leader {
-        _ if differ => not_yet("members report different leaders", "wait until the election ends"),
-        Some(_) => Met,
-        None => not_yet("no leader", diagnose(evidence)),
-    };
-    all([same_cluster(evidence, cluster), leader])
+    all([same_cluster(evidence, cluster), has_one_leader(evidence)])
+}
+
+fn has_one_leader(evidence: &ClusterEvidence) -> Condition {
+    if evidence.conflicts.iter().any(|c| matches!(c, Conflict::LeadersDiffer { .. })) {
+        return not_yet("members report different leaders", "wait until the election ends");
+    }
+    if evidence.leader.is_none() {
+        return not_yet("no leader", diagnose(evidence));
+    }
+    Met
 }
 
 pub(crate) fn compare_hashes(evidence: &ClusterEvidence) -> NextStep {
@@ -157,43 +170,73 @@ pub(in crate::ops) fn no_corrupt(evidence: &ClusterEvidence) -> Condition {
 /// Returns whether there is a leader and every voter is healthy.
 /// If this is [`NotYet`], a plan that is blocked now may be possible soon.
 pub fn is_steady(evidence: &ClusterEvidence) -> Condition {
-    let voters = evidence.voters().filter(|m| m.state != MemberState::Unstarted);
-    let leader = evidence.cluster_id.map(|id| has_leader(evidence, id));
-    let conditions: Vec<_> = leader.into_iter().chain(voters.map(|m| check_member(evidence, m))).collect();
-    match conditions.iter().find(|c| matches!(c, Failed(_))) {
-        Some(condition) => condition.clone(),
-        None => all(conditions),
+    let mut conditions = Vec::new();
+    if evidence.cluster_id.is_some() {
+        conditions.push(has_one_leader(evidence));
     }
+    for m in evidence.voters().filter(|m| m.state != MemberState::Unstarted) {
+        conditions.push(check_member(evidence, m));
+    }
+    // After one failed condition, it is useless to wait for the others.
+    if let Some(failure) = conditions.iter().find(|c| matches!(c, Failed(_))) {
+        return failure.clone();
+    }
+    all(conditions)
 }
 
-/// Entries that a member still has to apply.
-/// The `Status` of a slow leader is newer than that of its followers and cannot be compared with theirs.
-/// Then the member is compared with the others of which the `Status` is equally old: a quorum knows what is
-/// committed, so one of them is ahead of a member that has a lag.
+/// Returns the number of entries that a member still has to apply, or `None` if that is unknown.
 pub fn lag(evidence: &ClusterEvidence, m: &MemberView) -> Option<u64> {
-    find_lag(evidence, m, false)
+    let commit_index =
+        if m.id == evidence.leader { OwnCommitIndex::Current } else { OwnCommitIndex::MayBeOld };
+    find_lag(evidence, m, commit_index)
 }
 
-/// Works like [`lag`]. `hears_leader` says that the member gets the heartbeats of a hidden leader.
-pub(super) fn find_lag(evidence: &ClusterEvidence, m: &MemberView, hears_leader: bool) -> Option<u64> {
-    if m.lag.is_some() {
-        return m.lag;
+/// Whether the commit index in the member's own `Status` can show its lag.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OwnCommitIndex {
+    /// The member is the leader, or gets the heartbeats of a hidden leader.
+    Current,
+    MayBeOld,
+}
+
+/// Takes the first of these that is known: the lag that the poller has measured, the lag behind the members
+/// that have responded at the same moment, and an upper limit.
+pub(super) fn find_lag(evidence: &ClusterEvidence, m: &MemberView, own: OwnCommitIndex) -> Option<u64> {
+    if let Some(lag) = m.lag {
+        return Some(lag);
     }
+    if let Some(lag) = lag_at_same_moment(evidence, m, own) {
+        return Some(lag);
+    }
+    upper_limit_of_lag(evidence, m)
+}
+
+/// The `Status` of a slow leader is newer than that of its followers, so the poller cannot compare them.
+/// But a quorum knows what is committed, so another follower is ahead of a member that has a lag.
+fn lag_at_same_moment(evidence: &ClusterEvidence, m: &MemberView, own: OwnCommitIndex) -> Option<u64> {
     let at = m.status_time()?;
     let applied = m.status.as_ref()?.raft_applied_index;
-    // A member can be compared with itself only if it knows what is committed.
-    let comparable = evidence
+    let committed = evidence
         .responding()
-        .filter(|o| o.id != m.id || m.id == evidence.leader || hears_leader)
-        .filter(|o| o.status_time().is_some_and(|t| t.duration_since(at).unsigned_abs() <= SAME_MOMENT));
-    if let Some(committed) = comparable.filter_map(|o| Some(o.status.as_ref()?.raft_index)).max() {
-        return Some(applied.behind(committed));
+        .filter(|other| other.id != m.id || own == OwnCommitIndex::Current)
+        .filter(|other| {
+            other.status_time().is_some_and(|t| t.duration_since(at).unsigned_abs() <= SAME_MOMENT)
+        })
+        .filter_map(|other| Some(other.status.as_ref()?.raft_index))
+        .max()?;
+    Some(applied.behind(committed))
+}
+
+/// The `Status` of a slow follower is older than all others. The leader's `Status` then gives an upper limit,
+/// which can only prove that the follower has caught up.
+fn upper_limit_of_lag(evidence: &ClusterEvidence, m: &MemberView) -> Option<u64> {
+    let leader = evidence.responding().find(|other| other.id == evidence.leader)?;
+    if !m.state.is_healthy() || leader.status_time()? <= m.status_time()? {
+        return None;
     }
-    // The `Status` of a slow follower is older than all others. The leader's then gives an upper limit, which
-    // can only prove that the follower has caught up.
-    let leader = evidence.responding().find(|o| o.id == evidence.leader)?;
+    let applied = m.status.as_ref()?.raft_applied_index;
     let limit = applied.behind(leader.status.as_ref()?.raft_index);
-    (m.state.is_healthy() && leader.status_time()? > at && limit <= MAX_LAG).then_some(limit)
+    if limit <= MAX_LAG { Some(limit) } else { None }
 }
 
 /// An unknown lag does not count as caught up.
@@ -211,7 +254,10 @@ pub(in crate::ops) fn is_healthy(evidence: &ClusterEvidence, m: &MemberView) -> 
         }
         // The API server is often back within seconds.
         MemberState::OutOfReach if m.is_in_pod() => {
-            let next = m.remedy_advice().map_or_else(|| WAIT.to_owned(), |next| next.to_string());
+            let next = match m.remedy_advice() {
+                Some(remedy) => remedy.to_string(),
+                None => WAIT.to_owned(),
+            };
             not_yet(sentence!("the health of {} is unknown{}", m, detail), next)
         }
         MemberState::OutOfReach if m.is_password_withheld => failed(
@@ -241,6 +287,7 @@ pub(in crate::ops) fn check_member(evidence: &ClusterEvidence, m: &MemberView) -
     all([is_healthy(evidence, m), caught_up])
 }
 
+/// Returns the voter with this id. The error is the failed condition for a learner or a removed member.
 pub(in crate::ops) fn voter(evidence: &ClusterEvidence, id: MemberId) -> Result<&MemberView, Condition> {
     match evidence.member(id) {
         Some(m) if m.is_voter() => Ok(m),
@@ -252,7 +299,7 @@ pub(in crate::ops) fn voter(evidence: &ClusterEvidence, id: MemberId) -> Result<
     }
 }
 
-/// `member` is none for any member.
+/// Returns whether `member` has raised the alarm. With `None`, any member counts.
 pub(in crate::ops) fn is_raised(view: &ClusterView, member: Option<MemberId>, alarm: AlarmKind) -> bool {
     view.alarms.iter().any(|a| member.is_none_or(|m| a.member == m) && a.kind == alarm)
 }

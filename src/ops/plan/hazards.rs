@@ -1,5 +1,14 @@
 //! The table of hazards: what each known problem of a cluster means for each kind of step.
-//! Every plan is checked against it.
+//!
+//! The rule:
+//! 1. A cell of the table has two letters. The first is for a hazard of the step's own member, and the second
+//!    for any other hazard. I: ignore. W: warn. B: block. Q: block if the quorum needs the member, else warn.
+//! 2. For each hazard, a plan gets the worst response of its steps. The steps after the removal of the
+//!    affected member do not count.
+//! 3. A hazard that is not measured now at most warns.
+//!
+//! Example: m2 has different data, and the cell for "move leader" is `BI`. A move to m2 is blocked, and a move
+//! to m3 gets no message.
 //!
 //! The conditions of an operation cover what only that operation needs, such as a quorum or enough disk
 //! space.
@@ -109,7 +118,7 @@ impl Hazard {
             Some(Cause::PeerUnreachable) if f.has_own_times() => (Self::PeerCut, Severity::Warning),
             _ => f.rule().hazard?,
         };
-        (f.severity >= min_severity).then_some(hazard)
+        if f.severity >= min_severity { Some(hazard) } else { None }
     }
 }
 
@@ -125,51 +134,57 @@ struct FoundHazard {
 /// `different_data` has the members that the last hash check has named.
 fn find_in_view(evidence: &ClusterEvidence, different_data: &[MemberId]) -> Vec<FoundHazard> {
     let mut found = Vec::new();
-    let mut add =
-        |hazard, member, refusal| found.push(FoundHazard { hazard, member, refusal, is_lasting: true });
-    let has_hash_result = different_data.iter().any(|id| listed(evidence, *id).is_some());
     for m in evidence.members.iter().filter(|m| m.listed) {
-        let Some(id) = m.id else { continue };
-        if different_data.contains(&id)
-            || evidence.conflicts.contains(&Conflict::RevisionsDiffer { member: m.id })
-        {
-            let reason = sentence!("{} has different data than the majority", m);
-            add(
-                Hazard::DifferentData,
-                m.id,
-                Refusal::new(reason, advise_repair(evidence, m, different_data)),
-            );
-        } else if evidence.has_different_data(m) && !has_hash_result {
-            let reason = sentence!("according to the CORRUPT alarm, {} has different data", m);
-            // A hash check compares only the voters.
-            let next = if m.learner {
-                advise_repair(evidence, m, different_data)
-            } else {
-                advise_hash_check(evidence)
-            };
-            add(Hazard::DifferentData, m.id, Refusal::new(reason, next));
+        if let Some(refusal) = find_different_data(evidence, m, different_data) {
+            found.push(FoundHazard::lasting(Hazard::DifferentData, m.id, refusal));
         }
     }
     let without_majority = Conflict::RevisionsDiffer { member: None };
     if evidence.conflicts.contains(&without_majority) {
-        let next = compare_hashes(evidence);
-        add(Hazard::UnknownDifference, None, Refusal::new(conflict_line(evidence, &without_majority), next));
+        let refusal = Refusal::new(conflict_line(evidence, &without_majority), compare_hashes(evidence));
+        found.push(FoundHazard::lasting(Hazard::UnknownDifference, None, refusal));
     }
-    if let Condition::Failed(refusal) = no_corrupt(evidence) {
+    if let Condition::Failed(corrupt) = no_corrupt(evidence) {
         if different_data.is_empty() {
             let reason = "it is unknown which members have the right data";
-            add(Hazard::UnknownDifference, None, Refusal::new(reason, advise_hash_check(evidence)));
+            let refusal = Refusal::new(reason, advise_hash_check(evidence));
+            found.push(FoundHazard::lasting(Hazard::UnknownDifference, None, refusal));
         }
-        add(Hazard::Corrupt, None, refusal);
+        found.push(FoundHazard::lasting(Hazard::Corrupt, None, corrupt));
     }
     if evidence.has_no_space() {
         let next = command_step(evidence, "first free space", "recover nospace");
-        add(Hazard::NoSpace, None, Refusal::new("NOSPACE is raised", next));
+        found.push(FoundHazard::lasting(Hazard::NoSpace, None, Refusal::new("NOSPACE is raised", next)));
     }
     if let Some(change) = evidence.alarming_change() {
-        add(Hazard::LostData, None, Refusal::new(change.describe(), diagnose(evidence)));
+        let refusal = Refusal::new(change.describe(), diagnose(evidence));
+        found.push(FoundHazard::lasting(Hazard::LostData, None, refusal));
     }
     found
+}
+
+/// A hash check or the revisions prove different data. The CORRUPT alarm counts only while the last hash
+/// check names no member of the list.
+fn find_different_data(
+    evidence: &ClusterEvidence,
+    m: &MemberView,
+    different_data: &[MemberId],
+) -> Option<Refusal> {
+    let id = m.id?;
+    if different_data.contains(&id)
+        || evidence.conflicts.contains(&Conflict::RevisionsDiffer { member: m.id })
+    {
+        let reason = sentence!("{} has different data than the majority", m);
+        return Some(Refusal::new(reason, advise_repair(evidence, m, different_data)));
+    }
+    let has_hash_result = different_data.iter().any(|id| listed(evidence, *id).is_some());
+    if has_hash_result || !evidence.has_different_data(m) {
+        return None;
+    }
+    // A hash check compares only the voters.
+    let next =
+        if m.learner { advise_repair(evidence, m, different_data) } else { advise_hash_check(evidence) };
+    Some(Refusal::new(sentence!("according to the CORRUPT alarm, {} has different data", m), next))
 }
 
 /// The table lets this hazard block only through the quorum of a plan, so the engine does not probe.
@@ -179,8 +194,7 @@ fn find_closed_peer_urls(input: &PlanInput) -> Vec<FoundHazard> {
         let reason = sentence!("{} does not listen at its peer URL, so it counts as down", m);
         let change = input.view.installation().by_owner("that URL in --listen-peer-urls", "that address");
         let next = format!("restart it with {change}, or run this on a host that reaches all peer URLs");
-        let refusal = Refusal::new(reason, next);
-        found.push(FoundHazard { hazard: Hazard::ClosedPeerUrl, member: m.id, refusal, is_lasting: true });
+        found.push(FoundHazard::lasting(Hazard::ClosedPeerUrl, m.id, Refusal::new(reason, next)));
     }
     found
 }
@@ -207,35 +221,48 @@ fn advise_repair(evidence: &ClusterEvidence, m: &MemberView, different_data: &[M
     compare
 }
 
-fn find(input: &PlanInput) -> Vec<FoundHazard> {
+fn find_hazards(input: &PlanInput) -> Vec<FoundHazard> {
     let mut found = find_closed_peer_urls(input);
     found.extend(find_in_view(&input.view, &input.different_data));
     for f in input.findings.iter().flat_map(Finding::parts) {
         let Some(hazard) = Hazard::of(f) else { continue };
         let is_lasting = f.life.is_lasting();
         // Several signals can have shown the same hazard.
-        let mut known = found.iter().filter(|other| other.hazard == hazard && other.member.is_some());
-        if !is_lasting && f.peers.is_empty() && known.any(|other| other.member == f.key.member) {
+        let is_known = f.key.member.is_some()
+            && found.iter().any(|other| other.hazard == hazard && other.member == f.key.member);
+        if is_known && !is_lasting && f.peers.is_empty() {
             continue;
         }
-        let refusal = match f.life.ended_at() {
-            Some(at) => Refusal::new(
-                sentence!("{}, until {} ago", f.line(), age(time_between(at, input.view.at))),
-                "continue only if the cause is fixed",
-            ),
-            None => Refusal::new(f.line(), f.next.clone().with_flags(&input.view.connection)),
-        };
-        // A broken connection is a problem of both of its ends.
-        let peers = if hazard == Hazard::PeerCut { f.peers.as_slice() } else { &[] };
-        for key in f.members.iter().chain(peers) {
-            let member = if let MemberKey::Id(id) = key { Some(*id) } else { None };
+        let refusal = describe_finding(&input.view, f);
+        for member in affected_members(f, hazard) {
             found.push(FoundHazard { hazard, member, refusal: refusal.clone(), is_lasting });
-        }
-        if f.members.is_empty() {
-            found.push(FoundHazard { hazard, member: None, refusal, is_lasting });
         }
     }
     found
+}
+
+fn describe_finding(evidence: &ClusterEvidence, f: &Finding) -> Refusal {
+    match f.life.ended_at() {
+        Some(at) => Refusal::new(
+            sentence!("{}, until {} ago", f.line(), age(time_between(at, evidence.at))),
+            "continue only if the cause is fixed",
+        ),
+        None => Refusal::new(f.line(), f.next.clone().with_flags(&evidence.connection)),
+    }
+}
+
+/// `None` stands for the whole cluster, or for a member without a known id.
+fn affected_members(f: &Finding, hazard: Hazard) -> Vec<Option<MemberId>> {
+    // A broken connection is a problem of both of its ends.
+    let peers = if hazard == Hazard::PeerCut { f.peers.as_slice() } else { &[] };
+    let mut members = Vec::new();
+    for key in f.members.iter().chain(peers) {
+        members.push(if let MemberKey::Id(id) = key { Some(*id) } else { None });
+    }
+    if f.members.is_empty() {
+        members.push(None);
+    }
+    members
 }
 
 /// Returns how long an fsync of a member takes, if a finding calls its disk slow now.
@@ -255,12 +282,15 @@ pub(in crate::ops) fn find_slow_sync(input: &PlanInput, m: &MemberView) -> Optio
     times.min()
 }
 
-/// Returns the column of a step, and its own members. `leader` is the leader when the step runs.
-fn classify(
-    action: &StepAction,
-    view: &ClusterView,
-    leader: Option<MemberId>,
-) -> Option<(Column, Vec<MemberId>)> {
+/// A step, as the table sees it.
+struct TableStep {
+    column: Column,
+    /// The members whose hazards get the first letter of a cell.
+    own: Vec<MemberId>,
+}
+
+/// `leader` is the leader when the step runs.
+fn classify(action: &StepAction, view: &ClusterView, leader: Option<MemberId>) -> Option<TableStep> {
     let mut own = Vec::from_iter(action.member());
     let column = match action {
         StepAction::Compact { .. } => Column::Compact,
@@ -290,58 +320,75 @@ fn classify(
             MemberChange::RemoveMember { .. } => Column::Remove,
         },
     };
-    Some((column, own))
+    Some(TableStep { column, own })
 }
 
 impl FoundHazard {
-    fn response(&self, column: Column, own: &[MemberId]) -> Response {
-        let cell = self.hazard.cell(column);
-        let response = if self.member.is_some_and(|id| own.contains(&id)) { cell.own } else { cell.other };
+    const fn lasting(hazard: Hazard, member: Option<MemberId>, refusal: Refusal) -> Self {
+        Self { hazard, member, refusal, is_lasting: true }
+    }
+
+    fn response(&self, step: &TableStep) -> Response {
+        let cell = self.hazard.cell(step.column);
+        let is_own = self.member.is_some_and(|id| step.own.contains(&id));
+        let response = if is_own { cell.own } else { cell.other };
         if self.is_lasting { response } else { response.min(Response::Warn) }
     }
 
     /// Returns the worst response of all steps, until a step has ended the hazard.
-    fn response_of_plan<'a>(
-        &self,
-        input: &PlanInput,
-        steps: impl Iterator<Item = &'a StepAction>,
-    ) -> Response {
-        let view = &input.view;
-        let mut leader = view.leader;
+    fn response_of_plan(&self, input: &PlanInput, plan: &Plan) -> Response {
+        let mut leader = input.view.leader;
         let mut worst = Response::Ignore;
-        for action in steps {
-            let Some((column, own)) = classify(action, view, leader) else { continue };
-            worst = worst.max(match self.response(column, &own) {
-                Response::Quorum if can_spare(input, &own) => Response::Warn,
-                response => response,
-            });
-            let is_own = self.member.is_some() && self.member == action.member();
-            match column {
-                Column::MoveLeader => leader = action.member(),
-                Column::Remove if is_own => break,
-                _ => {}
+        for action in plan.steps.iter().map(|step| &step.action) {
+            let Some(step) = classify(action, &input.view, leader) else { continue };
+            let mut response = self.response(&step);
+            if response == Response::Quorum && can_spare(input, &step.own) {
+                response = Response::Warn;
+            }
+            worst = worst.max(response);
+            if step.column == Column::MoveLeader {
+                leader = action.member();
+            }
+            // The hazard leaves the cluster with its member.
+            if step.column == Column::Remove && self.member == action.member() {
+                break;
             }
         }
         worst
     }
 }
 
-/// A member that is already down costs no vote. One with a lag, or with an unknown lag, still votes.
-fn can_spare(PlanInput { view, probes, .. }: &PlanInput, own: &[MemberId]) -> bool {
-    let voters = view.voters().filter(|m| m.id.is_some_and(|id| !probes.closed_peer_urls.contains(&id)));
-    let (spared, others): (Vec<_>, Vec<_>) = voters.partition(|m| m.id.is_some_and(|id| own.contains(&id)));
-    let healthy = others.into_iter().filter(|m| check_member(view, m) == Condition::Met).count();
-    !spared.into_iter().any(may_be_healthy_voter) || Some(healthy) >= view.quorum()
+/// Returns whether the quorum survives without the `own` members, and those with a closed peer URL.
+fn can_spare(input: &PlanInput, own: &[MemberId]) -> bool {
+    let view = &input.view;
+    let mut costs_vote = false;
+    let mut ready_others = 0;
+    for m in view.voters() {
+        let Some(id) = m.id else { continue };
+        if input.probes.closed_peer_urls.contains(&id) {
+            continue;
+        }
+        if own.contains(&id) {
+            // A member that is already down costs no vote. A member with a lag still votes.
+            costs_vote |= may_be_healthy_voter(m);
+        } else if check_member(view, m) == Condition::Met {
+            ready_others += 1;
+        }
+    }
+    !costs_vote || view.quorum().is_none_or(|quorum| ready_others >= quorum)
 }
 
 impl PlanBuilder<'_> {
+    /// Applies the rule of this file.
     pub(in crate::ops) fn hazard_checks(&mut self) {
-        for found in find(self.input) {
+        for found in find_hazards(self.input) {
             let line = found.refusal.line();
-            match found.response_of_plan(self.input, self.plan.steps.iter().map(|step| &step.action)) {
+            // The condition of a step, or the same finding for another member, has said the same.
+            if self.plan.checks.iter().any(|check| check.line == line) {
+                continue;
+            }
+            match found.response_of_plan(self.input, &self.plan) {
                 Response::Ignore => {}
-                // The condition of a step, or the same finding for another member, has said the same.
-                _ if self.plan.checks.iter().any(|check| check.line == line) => {}
                 Response::Warn => self.warn(line),
                 Response::Quorum | Response::Block => self.block(found.refusal.reason, found.refusal.next),
             }
@@ -382,11 +429,13 @@ pub(in crate::ops) fn check_before(
     action: &StepAction,
     evidence: &ClusterEvidence,
 ) -> Condition {
-    let Some((column, own)) = classify(action, evidence, evidence.leader) else { return Condition::Met };
-    let mut found = find_in_view(evidence, &plan.different_data).into_iter();
-    found
-        .find(|found| found.response(column, &own) == Response::Block)
-        .map_or(Condition::Met, |found| Condition::Failed(found.refusal))
+    let Some(step) = classify(action, evidence, evidence.leader) else { return Condition::Met };
+    for found in find_in_view(evidence, &plan.different_data) {
+        if found.response(&step) == Response::Block {
+            return Condition::Failed(found.refusal);
+        }
+    }
+    Condition::Met
 }
 
 /// Returns the table in Markdown.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use itertools::Itertools;
 
-use super::conditions::find_lag;
+use super::conditions::{OwnCommitIndex, find_lag};
 use crate::model::{ClusterEvidence, MemberId, MemberView};
 
 /// The evidence of one poll, and what only the engine asks for.
@@ -22,7 +22,11 @@ impl StepInput {
     pub fn new(mut evidence: Arc<ClusterEvidence>, confirmed_members: Vec<MemberId>) -> Self {
         // A follower learns from each heartbeat what is committed, so its own `Status` shows its lag.
         if evidence.leader.is_some_and(|id| confirmed_members.contains(&id)) {
-            let lags = evidence.members.iter().map(|m| find_lag(&evidence, m, true)).collect_vec();
+            let lags = evidence
+                .members
+                .iter()
+                .map(|m| find_lag(&evidence, m, OwnCommitIndex::Current))
+                .collect_vec();
             for (m, lag) in Arc::make_mut(&mut evidence).members.iter_mut().zip(lags) {
                 m.lag = lag;
             }

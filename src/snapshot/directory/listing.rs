@@ -1,4 +1,15 @@
-//! Lists the snapshots in a directory.
+//! Lists the snapshots in a directory, and says how far each one can be trusted. It reads no pages.
+//!
+//! A file is a snapshot if its name ends with `.db`, if it has a metadata file, or if it starts like one.
+//! `NAME.db.part` is a partial file. Each snapshot is in one of three states:
+//!
+//! - Damaged: its size or checksum differs from its metadata file, or it has failed a verification or a drill.
+//! - Not verified, but maybe good: it has no metadata file, a file cannot be read, another tool has compressed
+//!   it, or its time is in the future.
+//! - Verified: all others.
+//!
+//! Example: a full disk has cut `a.db` short, so it is damaged. A job has compressed `b.db` in place. Its size
+//! differs too, but it only counts as not verified.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -59,9 +70,11 @@ pub type FileStamp = (u64, u64, i128);
 impl SavedSnapshot {
     /// Says why the user should not rely on the snapshot now.
     pub fn warning(&self) -> Option<&str> {
-        self.problem
-            .as_deref()
-            .or(self.is_modified.then_some("changed after it was verified: verify it again"))
+        match &self.problem {
+            Some(problem) => Some(problem),
+            None if self.is_modified => Some("changed after it was verified: verify it again"),
+            None => None,
+        }
     }
 
     /// Returns whether the snapshot was verified when it was saved or later, and has not changed since.
@@ -102,7 +115,10 @@ impl SavedSnapshot {
     }
 
     fn known_cluster_id(&self) -> Option<ClusterId> {
-        self.metadata.as_ref().map_or(self.cluster_id, |m| m.cluster_id)
+        match &self.metadata {
+            Some(metadata) => metadata.cluster_id,
+            None => self.cluster_id,
+        }
     }
 
     pub(crate) fn is_after_change(&self) -> bool {
@@ -134,20 +150,27 @@ pub fn list(directory: &Path) -> io::Result<DirectoryListing> {
 pub(super) fn list_in(directory: &Directory) -> io::Result<DirectoryListing> {
     let mut listing = DirectoryListing::default();
     for (path, stat) in regular_files(directory)? {
-        // Browsers and other programs also write `.part` files.
-        if has_extension(&path, "part") && has_extension(&path.with_extension(""), "db") {
+        if is_partial_file(&path) {
             listing.partial_files.push(path);
-        } else if has_extension(&path, "db")
-            || matches!(SnapshotMetadata::read_in(directory, &path), Ok(Some(_)))
-            || !has_extension(&path, "part")
-                && directory.open_file(&path).is_ok_and(|file| has_snapshot_header(&file))
-        {
+        } else if is_snapshot(directory, &path) {
             listing.snapshots.push(read_saved(directory, path, &stat));
         }
     }
     listing.snapshots.sort_by(|a, b| (b.taken_at, &b.path).cmp(&(a.taken_at, &a.path)));
     listing.partial_files.sort();
     Ok(listing)
+}
+
+/// Browsers and other programs also write `.part` files, so only `.db.part` counts.
+fn is_partial_file(path: &Path) -> bool {
+    has_extension(path, "part") && has_extension(&path.with_extension(""), "db")
+}
+
+fn is_snapshot(directory: &Directory, path: &Path) -> bool {
+    if has_extension(path, "db") || matches!(SnapshotMetadata::read_in(directory, path), Ok(Some(_))) {
+        return true;
+    }
+    !has_extension(path, "part") && directory.open_file(path).is_ok_and(|file| has_snapshot_header(&file))
 }
 
 /// Returns each regular file once, except those that another user may have planted.
@@ -183,80 +206,105 @@ pub(super) fn read_snapshot_in(directory: &Directory, path: PathBuf) -> io::Resu
 }
 
 fn read_saved(directory: &Directory, path: PathBuf, stat: &fs::Metadata) -> SavedSnapshot {
-    let modified_at = stat.modified().ok().and_then(|t| Timestamp::try_from(t).ok());
-    let stamp = (stat.dev(), stat.ino(), modified_at.map_or(0, Timestamp::as_nanosecond));
-    let (metadata, mut problem) = match SnapshotMetadata::read_in(directory, &path) {
-        Ok(Some(metadata)) => {
-            let problem =
-                directory.open_file(&path).and_then(|file| find_problem(&file, stat.len(), &metadata));
-            let problem =
-                problem.unwrap_or_else(|e| Some(FileProblem::Unverified(format!("it cannot be read: {e}"))));
-            (Some(metadata), problem)
-        }
-        Ok(None) => (None, Some(FileProblem::Unverified("not verified: it has no metadata file".to_owned()))),
+    let metadata = SnapshotMetadata::read_in(directory, &path);
+    let mut trust = match &metadata {
+        Ok(Some(metadata)) => match compare_with_metadata(directory, &path, stat.len(), metadata) {
+            Ok(trust) => trust,
+            Err(e) => Trust::Unverified(format!("it cannot be read: {e}")),
+        },
+        Ok(None) => Trust::Unverified("not verified: it has no metadata file".to_owned()),
         Err(reason) => {
             let file = SnapshotMetadata::path_of(&path);
-            (None, Some(FileProblem::Unverified(format!("its metadata file {}: {reason}", file.display()))))
+            Trust::Unverified(format!("its metadata file {}: {reason}", file.display()))
         }
     };
     let hold = Hold::read(directory, &path);
     if let Err(e) = &hold {
-        problem = Some(FileProblem::Unverified(format!("its hold cannot be read: {e}")));
+        // The file may be held, so retention must keep it, even if it is damaged.
+        trust = Trust::Unverified(format!("its hold cannot be read: {e}"));
     }
-    let is_damaged = matches!(problem, Some(FileProblem::Damaged(_)));
-    let problem = problem.map(|(FileProblem::Damaged(text) | FileProblem::Unverified(text))| text);
-    // Otherwise a clock that was wrong once would make it the newest snapshot for a long time.
-    let taken_at = metadata.as_ref().map(|m| m.taken_at).filter(|at| !is_in_future(*at));
-    let taken_at = taken_at.or(modified_at.filter(|at| !is_in_future(*at))).unwrap_or(Timestamp::UNIX_EPOCH);
-    let size = Bytes(stat.len());
-    let is_modified = problem.is_none() && SnapshotMetadata::is_older_than(directory, &path);
+    let metadata = metadata.unwrap_or_default();
+    let modified_at = stat.modified().ok().and_then(|t| Timestamp::try_from(t).ok());
     SavedSnapshot {
-        path,
-        size,
-        taken_at,
+        size: Bytes(stat.len()),
+        taken_at: choose_time(metadata.as_ref(), modified_at),
         metadata,
-        problem,
-        is_damaged,
-        is_modified,
-        stamp,
+        is_damaged: matches!(trust, Trust::Damaged(_)),
+        is_modified: matches!(trust, Trust::Verified) && SnapshotMetadata::is_older_than(directory, &path),
+        problem: trust.into_problem(),
+        stamp: (stat.dev(), stat.ino(), modified_at.map_or(0, Timestamp::as_nanosecond)),
         has_unreadable_hold: hold.is_err(),
         hold: hold.unwrap_or_default(),
+        path,
         ..SavedSnapshot::default()
     }
 }
 
-/// Why a snapshot does not count as verified.
-enum FileProblem {
-    Damaged(String),
-    /// The file may be good.
-    Unverified(String),
+/// Ignores a time in the future. Otherwise a clock that was wrong once would make a snapshot the newest one
+/// for a long time.
+fn choose_time(metadata: Option<&SnapshotMetadata>, modified_at: Option<Timestamp>) -> Timestamp {
+    if let Some(metadata) = metadata
+        && !is_in_future(metadata.taken_at)
+    {
+        return metadata.taken_at;
+    }
+    match modified_at {
+        Some(at) if !is_in_future(at) => at,
+        _ => Timestamp::UNIX_EPOCH,
+    }
 }
 
-fn find_problem(file: &fs::File, size: u64, metadata: &SnapshotMetadata) -> io::Result<Option<FileProblem>> {
-    use FileProblem::{Damaged, Unverified};
+/// The three states of a snapshot. Each text is the reason for the user.
+enum Trust {
+    Verified,
+    /// The file may be good.
+    Unverified(String),
+    Damaged(String),
+}
+
+impl Trust {
+    fn into_problem(self) -> Option<String> {
+        match self {
+            Self::Verified => None,
+            Self::Unverified(reason) | Self::Damaged(reason) => Some(reason),
+        }
+    }
+}
+
+fn compare_with_metadata(
+    directory: &Directory,
+    path: &Path,
+    size: u64,
+    metadata: &SnapshotMetadata,
+) -> io::Result<Trust> {
+    use Trust::{Damaged, Unverified, Verified};
+    let file = directory.open_file(path)?;
     let expected = metadata.size.0.saturating_add(TRAILER_SIZE as u64);
-    let is_compressed = size != expected && Compression::detect(file)?.is_some();
-    Ok(Some(match metadata.verified {
-        Verification::Damaged | Verification::DrillFailed if is_compressed => {
-            Damaged("it failed a verification before another tool compressed it".into())
+    if size != expected {
+        if Compression::detect(&file)?.is_none() {
+            return Ok(Damaged(format!("it has {size} bytes, and had {expected} when it was verified")));
         }
-        _ if is_compressed => Unverified("not verified: another tool has compressed it".into()),
-        _ if size != expected => {
-            Damaged(format!("it has {size} bytes, and had {expected} when it was verified"))
+        if matches!(metadata.verified, Verification::Damaged | Verification::DrillFailed) {
+            return Ok(Damaged("it failed a verification before another tool compressed it".into()));
         }
-        _ if !metadata.matches_trailer(file)? => {
-            Damaged("its checksum has changed since it was verified".into())
-        }
-        Verification::DrillFailed => {
-            Damaged("its restore drill failed: the restored etcd had different contents".into())
-        }
-        Verification::Damaged => Damaged("a full verification found damage".into()),
-        _ if is_in_future(metadata.taken_at) => {
-            let at = metadata.taken_at;
-            Unverified(format!("its metadata file says that it was taken at {at}, which is in the future"))
-        }
-        _ => return Ok(None),
-    }))
+        return Ok(Unverified("not verified: another tool has compressed it".into()));
+    }
+    if !metadata.matches_trailer(&file)? {
+        return Ok(Damaged("its checksum has changed since it was verified".into()));
+    }
+    if metadata.verified == Verification::DrillFailed {
+        return Ok(Damaged("its restore drill failed: the restored etcd had different contents".into()));
+    }
+    if metadata.verified == Verification::Damaged {
+        return Ok(Damaged("a full verification found damage".into()));
+    }
+    let at = metadata.taken_at;
+    if is_in_future(at) {
+        return Ok(Unverified(format!(
+            "its metadata file says that it was taken at {at}, which is in the future"
+        )));
+    }
+    Ok(Verified)
 }
 
 /// Returns the held snapshots in the directory of `file` that have data from before it, the newest first.

@@ -1,6 +1,27 @@
 //! Decides which snapshots of a directory to keep, and removes the others.
+//!
+//! A snapshot is removed unless one of these rules keeps it. Rules 2 to 5 apply to each cluster separately.
+//! 1. It is held, or has no metadata file.
+//! 2. Its cluster has no verified snapshot, or two clusters have its id.
+//! 3. It is neither verified nor damaged, it is compressed and not verified, or its name ends with `.kept-N`.
+//! 4. It is the newest verified snapshot, or the verified one with the highest revision.
+//! 5. The policy keeps it. Only verified snapshots count: the last N, and the newest one of each of the last N
+//!    hours, days or weeks that have one (UTC).
+//!
+//! Example: a job saves each hour, last on Saturday at 8:00. The policy is `--keep-last 2 --keep-daily 3`.
+//!
+//! | snapshot | result |
+//! |---|---|
+//! | Saturday 8:00 | kept: newest verified, last, daily |
+//! | Saturday 7:00, damaged | removed |
+//! | Saturday 6:00 | kept: last |
+//! | Friday 23:00, Thursday 23:00 | kept: daily |
+//! | all others | removed |
+//!
+//! [`prune`] removes no snapshot of a cluster unless its newest verified one passes a full verification again.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -46,92 +67,168 @@ impl RetentionPolicy {
 /// A snapshot and the reason to keep it. `None`: remove it.
 pub type PruneDecision<'a> = (&'a SavedSnapshot, Option<String>);
 
-/// Applies the policy to each cluster separately, with hours, days and weeks in UTC. Snapshots of different
-/// contexts are of different clusters. Only verified snapshots count. Besides them, it keeps:
-/// - the newest verified snapshot of each cluster, and that with the highest revision since the last data loss
-/// - held snapshots, those without a metadata file, those that may be good, and those that a save has kept
-/// - all snapshots of a cluster without a verified one
-/// - the snapshots of two clusters with one id
+/// Why a snapshot is kept. The user sees the reasons in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
+#[strum(serialize_all = "lowercase")]
+enum KeepReason {
+    Held,
+    #[strum(to_string = "no metadata file")]
+    NoMetadata,
+    #[strum(to_string = "its cluster has no verified snapshot")]
+    NoneVerified,
+    #[strum(to_string = "two clusters have its id")]
+    SharedId,
+    #[strum(to_string = "it may be good")]
+    MayBeGood,
+    #[strum(to_string = "another tool has compressed it")]
+    Compressed,
+    #[strum(to_string = "it may have other data")]
+    OtherData,
+    #[strum(to_string = "newest verified")]
+    Newest,
+    #[strum(to_string = "highest revision")]
+    HighestRevision,
+    Last,
+    Hourly,
+    Daily,
+    Weekly,
+}
+
+/// A snapshot, and the reasons to keep it that were found so far.
+struct RetentionEntry<'a> {
+    snapshot: &'a SavedSnapshot,
+    reasons: BTreeSet<KeepReason>,
+}
+
+impl<'a> RetentionEntry<'a> {
+    fn keep(&mut self, reason: KeepReason) {
+        self.reasons.insert(reason);
+    }
+
+    fn decision(&self) -> PruneDecision<'a> {
+        if self.reasons.is_empty() {
+            return (self.snapshot, None);
+        }
+        (self.snapshot, Some(self.reasons.iter().join(", ")))
+    }
+}
+
+/// Applies the rule of this file. The decisions have the order of `saved`.
+/// Snapshots of different contexts are of different clusters.
 pub fn apply_retention(saved: &[SavedSnapshot], policy: RetentionPolicy) -> Vec<PruneDecision<'_>> {
-    let mut reasons: Vec<Vec<&str>> = vec![Vec::new(); saved.len()];
-    let mut clusters: BTreeMap<_, Vec<usize>> = BTreeMap::new();
-    for (i, s) in saved.iter().enumerate() {
-        if s.is_held() {
-            reasons[i].push("held");
+    let mut entries =
+        saved.iter().map(|snapshot| RetentionEntry { snapshot, reasons: BTreeSet::new() }).collect_vec();
+    let mut clusters: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for entry in &mut entries {
+        let snapshot = entry.snapshot;
+        if snapshot.is_held() {
+            entry.keep(KeepReason::Held);
         }
-        match &s.metadata {
-            Some(metadata) => clusters.entry(metadata.cluster()).or_default().push(i),
-            None => reasons[i].push("no metadata file"),
-        }
-    }
-    for snapshots in clusters.into_values() {
-        for (i, reason) in keep_of_cluster(saved, &snapshots, policy) {
-            reasons[i].push(reason);
+        match &snapshot.metadata {
+            Some(metadata) => clusters.entry(metadata.cluster()).or_default().push(entry),
+            None => entry.keep(KeepReason::NoMetadata),
         }
     }
-    let texts = reasons.iter().map(|reasons| (!reasons.is_empty()).then(|| reasons.join(", ")));
-    saved.iter().zip(texts).collect()
+    for cluster in clusters.into_values() {
+        keep_in_cluster(cluster, policy);
+    }
+    entries.iter().map(RetentionEntry::decision).collect()
 }
 
-/// The positions of the snapshots to keep, each with a reason. A snapshot can have several.
-fn keep_of_cluster(
-    saved: &[SavedSnapshot],
-    snapshots: &[usize],
-    policy: RetentionPolicy,
-) -> Vec<(usize, &'static str)> {
-    let mut verified: Vec<_> = snapshots.iter().copied().filter(|i| saved[*i].is_verified()).collect();
-    verified.sort_by_key(|i| std::cmp::Reverse(saved[*i].taken_at));
-    let Some(newest) = verified.first() else {
-        return keep_all(snapshots, "its cluster has no verified snapshot");
+fn keep_in_cluster(mut entries: Vec<&mut RetentionEntry<'_>>, policy: RetentionPolicy) {
+    entries.sort_by_key(|entry| Reverse(entry.snapshot.taken_at));
+    if let Some(reason) = reason_to_keep_all(&entries) {
+        for entry in entries {
+            entry.keep(reason);
+        }
+        return;
+    }
+    for entry in &mut entries {
+        keep_if_in_doubt(entry);
+    }
+    entries.retain(|entry| entry.snapshot.is_verified());
+    keep_verified(&mut entries, policy);
+}
+
+/// Rule 2. `entries` start with the newest.
+fn reason_to_keep_all(entries: &[&mut RetentionEntry<'_>]) -> Option<KeepReason> {
+    let Some(newest) = entries.iter().find(|entry| entry.snapshot.is_verified()) else {
+        return Some(KeepReason::NoneVerified);
     };
-    // Older snapshots differ from the cluster after each data loss.
-    let mut since_loss = snapshots.iter().filter(|i| saved[**i].loss_count() >= saved[*newest].loss_count());
-    if since_loss.any(|i| saved[*i].is_of_other_cluster) {
-        return keep_all(snapshots, "two clusters have its id");
+    // Snapshots from before a data loss always differ from the cluster, so they prove no second cluster.
+    let mut since_loss =
+        entries.iter().filter(|entry| entry.snapshot.loss_count() >= newest.snapshot.loss_count());
+    if since_loss.any(|entry| entry.snapshot.is_of_other_cluster) {
+        return Some(KeepReason::SharedId);
     }
-    let mut keep = Vec::new();
-    for &i in snapshots {
-        let snapshot = &saved[i];
-        if snapshot.has_shared_id {
-            keep.push((i, "two clusters have its id"));
-        }
-        if !snapshot.is_verified() && !snapshot.is_damaged {
-            keep.push((i, "it may be good"));
-        }
-        if snapshot.is_damaged && is_compressed(&snapshot.path) {
-            keep.push((i, "another tool has compressed it"));
-        }
-        if snapshot.path.extension().is_some_and(|e| e.as_encoded_bytes().starts_with(b"kept-")) {
-            keep.push((i, "it may have other data"));
-        }
-    }
-    keep.push((*newest, "newest verified"));
-    // A clock can be set back. Then only the revisions show the order of the saves.
-    let mut by_revision = verified.clone();
-    by_revision.sort_by_key(|i| std::cmp::Reverse(saved[*i].position()));
-    let mut last = by_revision.iter().take(policy.last as usize).collect_vec();
-    if by_revision[0] != *newest {
-        keep.push((by_revision[0], "highest revision"));
-        // The clock is still wrong, or a restore has set the revision back.
-        last.extend(verified.iter().take(policy.last as usize));
-    }
-    keep.extend(last.into_iter().unique().map(|i| (*i, "last")));
-    for (count, reason, period) in [
-        (policy.hourly, "hourly", "%Y%m%d%H"),
-        (policy.daily, "daily", "%Y%m%d"),
-        (policy.weekly, "weekly", "%G%V"),
-    ] {
-        // A restore can set the revision back. Then only the times show the order, so both orders count.
-        let newest_of_each = [&verified, &by_revision].map(|order| {
-            order.iter().unique_by(|i| saved[**i].taken_at.strftime(period).to_string()).take(count as usize)
-        });
-        keep.extend(newest_of_each.into_iter().flatten().unique().map(|i| (*i, reason)));
-    }
-    keep
+    None
 }
 
-fn keep_all(snapshots: &[usize], reason: &'static str) -> Vec<(usize, &'static str)> {
-    snapshots.iter().map(|i| (*i, reason)).collect()
+/// Rule 3, and rule 2 for a snapshot from an earlier time in which two clusters had its id.
+fn keep_if_in_doubt(entry: &mut RetentionEntry<'_>) {
+    let snapshot = entry.snapshot;
+    if snapshot.has_shared_id {
+        entry.keep(KeepReason::SharedId);
+    }
+    if !snapshot.is_verified() && !snapshot.is_damaged {
+        entry.keep(KeepReason::MayBeGood);
+    }
+    if snapshot.is_damaged && is_compressed(&snapshot.path) {
+        entry.keep(KeepReason::Compressed);
+    }
+    if snapshot.path.extension().is_some_and(|e| e.as_encoded_bytes().starts_with(b"kept-")) {
+        entry.keep(KeepReason::OtherData);
+    }
+}
+
+/// Rules 4 and 5. `verified` starts with the newest, and is not empty.
+///
+/// A clock can be set back, and a restore can set the revision back. So the policy is applied twice: in the
+/// order of the times, and in the order of the revisions. A snapshot after a data loss counts as higher than
+/// all snapshots before that loss.
+fn keep_verified(verified: &mut [&mut RetentionEntry<'_>], policy: RetentionPolicy) {
+    let newest = verified[0].snapshot;
+    let is_newest_highest = verified.iter().all(|entry| entry.snapshot.position() <= newest.position());
+
+    verified[0].keep(KeepReason::Newest);
+    keep_periods(verified, policy);
+    // If the newest snapshot is the highest, the clock is right again, and the revisions show the last saves.
+    if !is_newest_highest {
+        keep_last(verified, policy.last);
+    }
+
+    verified.sort_by_key(|entry| Reverse(entry.snapshot.position()));
+    if !is_newest_highest {
+        verified[0].keep(KeepReason::HighestRevision);
+    }
+    keep_periods(verified, policy);
+    keep_last(verified, policy.last);
+}
+
+fn keep_last(ordered: &mut [&mut RetentionEntry<'_>], count: u32) {
+    for entry in ordered.iter_mut().take(count as usize) {
+        entry.keep(KeepReason::Last);
+    }
+}
+
+/// Keeps the first snapshot of each hour, day and week, until the policy has enough of them.
+fn keep_periods(ordered: &mut [&mut RetentionEntry<'_>], policy: RetentionPolicy) {
+    for (reason, count, period_format) in [
+        (KeepReason::Hourly, policy.hourly, "%Y%m%d%H"),
+        (KeepReason::Daily, policy.daily, "%Y%m%d"),
+        (KeepReason::Weekly, policy.weekly, "%G%V"),
+    ] {
+        let mut periods = BTreeSet::new();
+        for entry in ordered.iter_mut() {
+            if periods.len() == count as usize {
+                break;
+            }
+            let is_new_period = periods.insert(entry.snapshot.taken_at.strftime(period_format).to_string());
+            if is_new_period {
+                entry.keep(reason);
+            }
+        }
+    }
 }
 
 /// What [`prune`] did with the files that were to be removed.
@@ -187,6 +284,12 @@ pub fn prune(directory: &Path, decisions: &[PruneDecision<'_>], partial_files: &
             return result;
         }
     };
+    prune_snapshots(directory, decisions, &mut result);
+    prune_partial_files(directory, partial_files, &mut result);
+    result
+}
+
+fn prune_snapshots(directory: &Directory, decisions: &[PruneDecision<'_>], result: &mut PruneResult) {
     let mut checked_clusters = BTreeMap::new();
     for (snapshot, _) in decisions.iter().filter(|(_, reason)| reason.is_none()) {
         let Some(metadata) = &snapshot.metadata else { continue };
@@ -202,6 +305,9 @@ pub fn prune(directory: &Path, decisions: &[PruneDecision<'_>], partial_files: &
             Err(reason) => result.keep(&snapshot.path, reason),
         }
     }
+}
+
+fn prune_partial_files(directory: &Directory, partial_files: &[PathBuf], result: &mut PruneResult) {
     for file in partial_files {
         match remove_partial_file(directory, file, MIN_PARTIAL_FILE_AGE) {
             Ok(true) => result.removed.push(file.clone()),
@@ -211,7 +317,6 @@ pub fn prune(directory: &Path, decisions: &[PruneDecision<'_>], partial_files: &
             Err(e) => result.keep(file, &e.into()),
         }
     }
-    result
 }
 
 /// Reads the whole newest verified snapshot of the cluster that `old` is of, and returns its path.
@@ -253,6 +358,7 @@ fn is_unchanged(directory: &Directory, snapshot: &SavedSnapshot) -> bool {
 /// read error. The error says why the file may be good.
 fn check_damage(directory: &Directory, snapshot: &SavedSnapshot) -> Result<(), RemovalError> {
     let now = read_snapshot_in(directory, snapshot.path.clone()).map_err(RemovalError::Unreadable)?;
+    // A wrong size, a wrong checksum and a failed drill need no second look.
     if now.is_damaged && now.metadata.is_some_and(|m| m.verified != Verification::Damaged) {
         return Ok(());
     }

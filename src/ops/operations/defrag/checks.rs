@@ -1,4 +1,13 @@
-//! What must be true before a member is defragmented, and what shows that it was. No I/O.
+//! Decides whether a member can be defragmented now, and whether a lost call has worked. No I/O.
+//!
+//! A voter is ready if it is healthy and has caught up. A defragmentation starts only if:
+//! 1. the cluster has a leader, and no CORRUPT alarm;
+//! 2. the member is a ready voter, and no client saves a snapshot of it;
+//! 3. no other voter is being defragmented;
+//! 4. the other voters are all ready, or the ready ones are a quorum. Under NOSPACE the member itself counts.
+//!
+//! Example: m3 of three voters is down. m1 must wait, because m2 alone is no quorum. Under NOSPACE, m1 can
+//! start. With five voters it can start too.
 
 use std::time::Duration;
 
@@ -6,7 +15,7 @@ use crate::diagnose::signals::thresholds::{QUOTA_WARNING, to_share};
 use crate::model::host::TIMED_OUT;
 use crate::model::units::percent;
 use crate::model::{
-    ClusterEvidence, ClusterId, ClusterView, MemberId, MemberState, Part, Sentence, sentence,
+    ClusterEvidence, ClusterId, ClusterView, MemberId, MemberState, MemberView, Part, Sentence, sentence,
 };
 use crate::ops::call::{LostCall, new_metrics};
 use crate::ops::outcome::StepOutcome;
@@ -17,40 +26,57 @@ use crate::ops::plan::conditions::{
 use crate::ops::plan::step_input::StepInput;
 use crate::ops::plan::{DefragOptions, Step, StepAction};
 
+/// Applies the rule of this file.
 pub fn check_before(cluster: ClusterId, view: &StepInput, member: MemberId) -> Condition {
-    let no_snapshot = running_snapshot(view, member).map_or(Met, |reason| not_yet(reason, WAIT));
+    let no_snapshot = match running_snapshot(view, member) {
+        Some(reason) => not_yet(reason, WAIT),
+        None => Met,
+    };
     all([has_leader(view, cluster), no_corrupt(view), can_defragment(view, member), no_snapshot])
 }
 
-/// Returns whether the cluster still has a healthy quorum while this voter is unavailable.
-/// Under NOSPACE the member itself counts: it votes while it is defragmented, clients cannot write anyway,
-/// and the defragmentation is the way out.
+/// Checks rules 3 and 4.
 fn can_spare(view: &StepInput, member: MemberId) -> Condition {
-    let mut healthy = 0;
-    let mut missing = Met;
-    // The lag of a hidden voter is unknown, so it counts only while no voter at all is missing, or no client
-    // can write.
+    // A hidden voter can give a sign of life, but its lag stays unknown. So it counts only while no voter at
+    // all is missing, or no client can write.
     let are_all_up = view.voters().all(|m| m.state.is_healthy() || view.is_confirmed(m));
+    let counts_hidden_voters = are_all_up || view.has_no_space();
+    let mut votes = 0;
+    let mut missing = Vec::new();
     for m in view.voters().filter(|m| m.id != Some(member)) {
-        match check_member(view, m) {
-            Met => healthy += 1,
-            _ if view.is_confirmed(m) => healthy += usize::from(are_all_up || view.has_no_space()),
-            // The last message of a healthy leader gets old while etcdtop waits for a follower.
-            // So the follower is named.
-            _ if m.is_hidden() && (m.id != view.leader || missing == Met) => {
-                missing = not_yet(
-                    sentence!("no peer traffic from {} yet", m),
-                    "check that etcd runs on that member",
-                );
-            }
-            // One member at a time, also if another client defragments it.
-            reason if m.state == MemberState::Defragmenting => return reason,
-            reason if missing == Met => missing = reason,
-            _ => {}
+        if check_member(view, m) == Met {
+            votes += 1;
+        } else if !view.is_confirmed(m) {
+            missing.push(m);
+        } else if counts_hidden_voters {
+            votes += 1;
         }
     }
-    let itself = usize::from(view.has_no_space());
-    if view.quorum().is_some_and(|quorum| healthy + itself >= quorum) { Met } else { missing }
+    // One member at a time, also if another client defragments it.
+    if let Some(busy) = missing.iter().find(|m| m.state == MemberState::Defragmenting) {
+        return check_member(view, busy);
+    }
+    // The member votes while it is defragmented. Under NOSPACE that is enough: clients cannot write anyway,
+    // and the defragmentation is the way out.
+    if view.has_no_space() {
+        votes += 1;
+    }
+    if view.quorum().is_some_and(|quorum| votes >= quorum) {
+        return Met;
+    }
+    wait_for_missing_voter(view, &missing)
+}
+
+/// Names one of the missing voters. Without any, the condition is met: the cluster has only one or two voters.
+fn wait_for_missing_voter(view: &StepInput, missing: &[&MemberView]) -> Condition {
+    // The last message of a healthy leader gets old while etcdtop waits for a follower.
+    // So a hidden follower is named first.
+    let hidden_follower = missing.iter().rfind(|m| m.is_hidden() && m.id != view.leader);
+    let Some(&m) = hidden_follower.or(missing.first()) else { return Met };
+    if m.is_hidden() {
+        return not_yet(sentence!("no peer traffic from {} yet", m), "check that etcd runs on that member");
+    }
+    check_member(view, m)
 }
 
 /// Returns whether the health of the members allows to defragment this voter.
@@ -64,8 +90,12 @@ pub fn can_defragment(view: &StepInput, member: MemberId) -> Condition {
 /// etcd waits with a defragmentation until all snapshots of the member have been sent, and does not respond
 /// until then (measured with 3.4 to 3.7). Returns that reason to wait.
 fn running_snapshot(view: &ClusterView, member: MemberId) -> Option<Sentence> {
-    let m = view.member(member).filter(|m| m.state.is_responding() && m.metrics_error.is_none())?;
-    (m.metrics.as_ref()?.open_snapshots() > 0).then(|| sentence!("a snapshot of {} is being saved", m))
+    let m = view.member(member)?;
+    let has_current_metrics = m.state.is_responding() && m.metrics_error.is_none();
+    if has_current_metrics && m.metrics.as_ref()?.open_snapshots() > 0 {
+        return Some(sentence!("a snapshot of {} is being saved", m));
+    }
+    None
 }
 
 /// Returns why the disk does not allow this action.
@@ -109,42 +139,69 @@ pub fn snapshot_of(step: &Step, view: &ClusterView) -> Option<Sentence> {
 /// Additional wait for the outcome of a lost call, if `/metrics` worked before the call and fails now.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Returns the outcome of a call whose response was lost, or `None` while the engine must wait.
+///
+/// etcd's counter of defragmentations decides. Without that counter, a smaller db file proves the success.
 pub fn resolve(lost: &LostCall<'_>, member: MemberId) -> Option<StepOutcome> {
     let Some(now) = lost.now.member(member) else { return Some(lost.fail("the member was removed")) };
     let before = lost.before.member(member)?;
     if !now.state.is_responding() {
         return None;
     }
+    // A snapshot from the leader makes the file smaller too, but a member that had caught up gets none.
     let has_shrunk = before.db_size().zip(now.db_size()).is_some_and(|(before, now)| now < before);
-    let (old, new) = (new_metrics(before), new_metrics(now));
-    let old_count = old.and_then(|metrics| metrics.defragmentations);
-    let counts = old_count.zip(new.and_then(|metrics| metrics.defragmentations));
-    if old.zip(new).is_some_and(|(old, new)| !old.same_process(new))
-        || counts.is_some_and(|(old, new)| new < old)
-    {
-        // The counters restart with the process, and a defragmentation that it was doing is lost.
-        if has_shrunk {
-            return Some(StepOutcome::Done);
-        }
-        let reason = sentence!("{} was restarted, and its db size is unchanged", now);
-        return lost.fail_if_expired(reason);
+    let counter = compare_counters(before, now);
+    let is_done = match counter {
+        Counter::Increased => true,
+        Counter::Unchanged => false,
+        Counter::Restarted | Counter::Unknown => has_shrunk,
+    };
+    if is_done {
+        return Some(StepOutcome::Done);
     }
-    match counts {
-        Some((old, new)) if new > old => Some(StepOutcome::Done),
-        // A snapshot from the leader makes the file smaller too, but a member that had caught up gets none.
-        None if has_shrunk => Some(StepOutcome::Done),
-        _ if new.is_some_and(|metrics| metrics.defrag_inflight == Some(true)) => None,
-        Some(_) => lost.fail_if_expired(sentence!("{} did not defragment", now)),
-        // Status waits for the locks that etcd's `backend.defrag` holds.
-        // If the member keeps responding, the call has finished: it failed, or it reclaimed nothing.
-        None => {
-            let wait = if old_count.is_some() { METRICS_TIMEOUT } else { Duration::ZERO };
-            let error = &lost.call.error;
-            let reason = sentence!(
-                "{error}; {} responds again, but its db size is not smaller; it is safe to try again",
-                now
-            );
-            lost.call.has_expired(lost.at.saturating_sub(wait)).then_some(StepOutcome::Unknown(reason))
-        }
+    // A restart ends a running defragmentation.
+    if counter == Counter::Restarted {
+        return lost.fail_if_expired(sentence!("{} was restarted, and its db size is unchanged", now));
+    }
+    if new_metrics(now).is_some_and(|metrics| metrics.defrag_inflight == Some(true)) {
+        return None;
+    }
+    if counter == Counter::Unchanged {
+        return lost.fail_if_expired(sentence!("{} did not defragment", now));
+    }
+    // Status waits for the locks that etcd's `backend.defrag` holds.
+    // If the member keeps responding, the call has finished: it failed, or it reclaimed nothing.
+    let had_counter = new_metrics(before).is_some_and(|metrics| metrics.defragmentations.is_some());
+    let wait = if had_counter { METRICS_TIMEOUT } else { Duration::ZERO };
+    if !lost.call.has_expired(lost.at.saturating_sub(wait)) {
+        return None;
+    }
+    let error = &lost.call.error;
+    Some(StepOutcome::Unknown(sentence!(
+        "{error}; {} responds again, but its db size is not smaller; it is safe to try again",
+        now
+    )))
+}
+
+/// How a member's counter of defragmentations has changed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Counter {
+    Increased,
+    Unchanged,
+    /// The process was restarted, so the counter has started again at 0.
+    Restarted,
+    Unknown,
+}
+
+fn compare_counters(before: &MemberView, now: &MemberView) -> Counter {
+    let (Some(old), Some(new)) = (new_metrics(before), new_metrics(now)) else { return Counter::Unknown };
+    if !old.same_process(new) {
+        return Counter::Restarted;
+    }
+    match (old.defragmentations, new.defragmentations) {
+        (Some(old), Some(new)) if new > old => Counter::Increased,
+        (Some(old), Some(new)) if new < old => Counter::Restarted,
+        (Some(_), Some(_)) => Counter::Unchanged,
+        _ => Counter::Unknown,
     }
 }

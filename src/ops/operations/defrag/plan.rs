@@ -1,5 +1,15 @@
 //! Plans a rolling defragmentation: the order of the members, the steps before and after it, and its effect
 //! on clients.
+//!
+//! The rule:
+//! 1. The plan has the requested voters that respond, except those that the user's rule skips.
+//!    The smallest db comes first, and the leader last.
+//! 2. It is blocked without a leader, and under a CORRUPT alarm.
+//! 3. A voter that is unhealthy or has a lag blocks it if `checks.rs` would refuse a step. Otherwise it warns.
+//! 4. A lack of disk space blocks it, unless the plan compacts first, or still helps against NOSPACE.
+//!
+//! Example: m1 leads with 1 GiB, m2 has 3 GiB, and m3 has 2 GiB. The order is m3, m2, m1. If m3 is down, the
+//! plan is blocked. With two more healthy voters, it skips m3 and warns.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,50 +45,71 @@ use crate::ops::table::StepKind;
 /// A forecast is not exact, so the warning starts earlier.
 const KUBERNETES_STALL: Duration = Duration::from_secs(8);
 
+/// What a plan does with a requested member. Each sentence is the reason for the user.
+enum Selection {
+    Defragment,
+    Skip(Sentence),
+    Down(Sentence),
+}
+
 impl<'a> PlanBuilder<'a> {
     /// Returns the voters to defragment, in order: the smallest file first, the leader last.
     pub fn targets(&mut self, options: &DefragOptions) -> Vec<&'a MemberView> {
-        let (mut targets, mut down) = (Vec::new(), Vec::new());
-        // A compaction changes the sizes that the rule depends on.
-        // Then only the engine evaluates it, right before each step.
-        let rule = if self.compacts() { None } else { options.rule.as_ref() };
-        for m in self.input.view.members.iter().filter(|m| m.listed) {
+        let view = &self.input.view;
+        let mut targets = Vec::new();
+        let mut down = Vec::new();
+        for m in view.members.iter().filter(|m| m.listed) {
             let Some(id) = m.id else { continue };
             if !options.members.is_empty() && !options.members.contains(&id) {
                 continue;
             }
-            if options.excluded.contains(&id) {
-                self.plan.skipped.push(sentence!("{}: excluded", m));
-            } else if m.role == Role::Unstarted {
-                self.plan.skipped.push(sentence!("{}: never joined", m));
-            } else if m.learner {
-                self.plan.skipped.push(sentence!("{}: etcd does not defragment learners", m));
-            } else if m.is_hidden() && options.members.is_empty() {
-                let detail = m.detail.as_ref().map(|detail| format!(": {detail}")).unwrap_or_default();
-                self.plan.skipped.push(sentence!("{}: not reachable from this host{detail}", m));
-            } else if !m.state.is_responding() {
-                down.push(sentence!("{}: it cannot be defragmented now", m.describe_state()));
-            } else if let Some(reason) = rule.and_then(|r| r.reason_to_skip(m, m.in_use()?, options.quota)) {
-                self.plan.skipped.push(sentence!("{}: {reason}", m));
-            } else {
-                targets.push(m);
+            match self.select(id, m, options) {
+                Selection::Defragment => targets.push(m),
+                Selection::Skip(reason) => self.plan.skipped.push(reason),
+                Selection::Down(reason) => down.push(reason),
             }
         }
         if targets.is_empty() && !down.is_empty() {
-            self.block(Sentence::join(down, "; "), wait_or_diagnose(&self.input.view));
-        } else {
-            if !options.members.is_empty() && !down.is_empty() {
-                self.plan.missing.push(sentence!(
-                    "{}. Run it again when every member responds",
-                    Sentence::join(&down, "; ")
-                ));
-            }
-            self.plan.skipped.extend(down);
+            self.block(Sentence::join(down, "; "), wait_or_diagnose(view));
+            return targets;
         }
-        targets.sort_by_key(|m| {
-            (m.id == self.input.view.leader, m.db_size().unwrap_or_default(), m.full_label())
-        });
+        // The user has named these members, so the result is incomplete without them.
+        if !options.members.is_empty() && !down.is_empty() {
+            let reasons = Sentence::join(&down, "; ");
+            self.plan.missing.push(sentence!("{}. Run it again when every member responds", reasons));
+        }
+        self.plan.skipped.extend(down);
+        targets.sort_by_key(|m| (m.id == view.leader, m.db_size().unwrap_or_default(), m.full_label()));
         targets
+    }
+
+    fn select(&self, id: MemberId, m: &MemberView, options: &DefragOptions) -> Selection {
+        if options.excluded.contains(&id) {
+            return Selection::Skip(sentence!("{}: excluded", m));
+        }
+        if m.role == Role::Unstarted {
+            return Selection::Skip(sentence!("{}: never joined", m));
+        }
+        if m.learner {
+            return Selection::Skip(sentence!("{}: etcd does not defragment learners", m));
+        }
+        if m.is_hidden() && options.members.is_empty() {
+            let detail = m.detail.as_ref().map(|detail| format!(": {detail}")).unwrap_or_default();
+            return Selection::Skip(sentence!("{}: not reachable from this host{detail}", m));
+        }
+        if !m.state.is_responding() {
+            return Selection::Down(sentence!("{}: it cannot be defragmented now", m.describe_state()));
+        }
+        // A compaction changes the sizes that the rule depends on.
+        // Then only the engine evaluates it, right before each step.
+        if !self.compacts()
+            && let Some(rule) = &options.rule
+            && let Some(in_use) = m.in_use()
+            && let Some(reason) = rule.reason_to_skip(m, in_use, options.quota)
+        {
+            return Selection::Skip(sentence!("{}: {reason}", m));
+        }
+        Selection::Defragment
     }
 
     pub fn defragment(&mut self, options: &DefragOptions) {
@@ -142,31 +173,32 @@ impl<'a> PlanBuilder<'a> {
 
     /// Compacts all but the newest `keep` revisions.
     pub fn compact_first(&mut self, keep: u64) {
-        let revision = self.input.view.revision.map_or(0, |r| r.0).saturating_sub_unsigned(keep);
-        let compacted = self.input.view.compact_revision.map_or(0, |r| r.0).max(0);
-        if revision > compacted {
-            // etcd updates the size in use only with later commits. Under NOSPACE no put causes one, but each
-            // compaction causes two. A busy member can need more than two.
-            let mut members = self.input.view.members.iter();
-            let is_disk_short =
-                members.any(|m| self.input.view.disk_shortage(m).is_some() || self.can_snapshot_fill_disk(m));
-            if revision - 1 > compacted && is_disk_short {
-                for earlier in (revision - 2).max(compacted + 1)..revision {
-                    self.compact_step(Revision(earlier));
-                }
-                self.add_consequence(
-                    "The compaction is split, so that etcd updates dbSizeInUse after its first step. The \
-                     check of the disk space needs that value.",
-                );
-            }
-            self.compact_step(Revision(revision));
-        } else {
+        let view = &self.input.view;
+        let revision = view.revision.map_or(0, |r| r.0).saturating_sub_unsigned(keep);
+        let compacted = view.compact_revision.map_or(0, |r| r.0).max(0);
+        if revision <= compacted {
             let reason = match keep {
                 0 => "there are no old revisions".into(),
                 _ => format!("the plan keeps {} revisions, and there are no older ones", thousands(keep)),
             };
             self.plan.skipped.push(sentence!("compaction: {reason}"));
+            return;
         }
+        // etcd updates the size in use only with later commits. Under NOSPACE no put causes one, but each
+        // compaction causes two. A busy member can need more than two, so the plan has up to three compactions.
+        let is_disk_short =
+            view.members.iter().any(|m| view.disk_shortage(m).is_some() || self.can_snapshot_fill_disk(m));
+        let first = (revision - 2).max(compacted + 1);
+        if is_disk_short && first < revision {
+            for earlier in first..revision {
+                self.compact_step(Revision(earlier));
+            }
+            self.add_consequence(
+                "The compaction is split, so that etcd updates dbSizeInUse after its first step. The \
+                 check of the disk space needs that value.",
+            );
+        }
+        self.compact_step(Revision(revision));
     }
 
     /// Checks that the voters are healthy and have caught up, that there is one leader, and that CORRUPT is
@@ -176,59 +208,77 @@ impl<'a> PlanBuilder<'a> {
         if view.lacks_only_hidden_voters() {
             return self.hidden_voter_checks(targets);
         }
-        let voters = self.voters();
-        let mut defragmented = self.plan.steps.iter().filter_map(|s| s.action.defragmented_member());
-        let input = StepInput::new(Arc::clone(view), Vec::new());
-        let is_safe = defragmented.all(|m| can_defragment(&input, m) == Condition::Met);
-        let (healthy, unhealthy): (Vec<_>, Vec<_>) =
-            voters.iter().copied().partition(|m| m.state.is_healthy());
-        let count = format!("{} of {} voters healthy", healthy.len(), voters.len());
+        self.voter_health_check();
+        let leader = view.leader.map(|id| Sentence::from(view.named(id))).unwrap_or_default();
+        let term = view.term.map(|term| format!(", term {}", term.0)).unwrap_or_default();
+        self.require(has_leader(view, self.plan.cluster), sentence!("one leader, {}{term}", leader));
+        self.voter_lag_check();
+        self.require(no_corrupt(view), "no CORRUPT alarm");
+    }
+
+    /// Returns whether the health of the voters allows each defragmentation of the plan now.
+    fn can_defragment_all(&self) -> bool {
+        let input = StepInput::new(Arc::clone(&self.input.view), Vec::new());
+        let mut members = self.plan.steps.iter().filter_map(|step| step.action.defragmented_member());
+        members.all(|id| can_defragment(&input, id) == Condition::Met)
+    }
+
+    fn voter_health_check(&mut self) {
+        let view = &self.input.view;
+        let unhealthy = view.voters().filter(|m| !m.state.is_healthy()).collect_vec();
+        let voters = view.voter_count();
+        let count = format!("{} of {voters} voters healthy", voters - unhealthy.len());
         if unhealthy.is_empty() {
-            self.pass(count);
-        } else if unhealthy.iter().any(|m| m.state != MemberState::OutOfReach) {
-            let names =
-                Part::members(unhealthy.iter().copied().filter(|m| m.state != MemberState::OutOfReach));
-            let advice = if view.outage().is_some() {
-                diagnose(view)
-                    .then("restore the quorum first, and do not remove a member while the quorum is lost")
-            } else if is_safe && view.tolerated_failures() == Some(0) {
-                "if another member fails now, the quorum is lost".into()
-            } else if is_safe {
-                "the others keep the quorum while one of them is defragmented".into()
-            } else {
-                NextStep::from(sentence!(
-                    "repair {} first: until then, the quorum could be lost while another member is \
-                     defragmented",
-                    names
-                ))
-            };
-            let states = Sentence::join(unhealthy.iter().map(|m| m.describe_state()), ", ");
-            self.block_or_warn(!is_safe, sentence!("{} ({count})", states), advice);
-        } else {
+            return self.pass(count);
+        }
+        let is_safe = self.can_defragment_all();
+        let to_repair =
+            unhealthy.iter().copied().filter(|m| m.state != MemberState::OutOfReach).collect_vec();
+        if to_repair.is_empty() {
             let reason = sentence!(
                 "{count}, and the health of {} is unknown: not reachable from this host",
                 Part::members(view.out_of_reach())
             );
             let next = "add a tunnel or another URL for each to --endpoints";
-            self.block_or_warn(!is_safe, reason, next.into());
+            return self.block_or_warn(!is_safe, reason, next.into());
         }
-        let leader = view.leader.map(|id| Sentence::from(view.named(id))).unwrap_or_default();
-        let term = view.term.map_or_else(String::new, |t| format!(", term {}", t.0));
-        self.require(has_leader(view, self.plan.cluster), sentence!("one leader, {}{term}", leader));
-        let (known, unknown): (Vec<_>, Vec<_>) = healthy.into_iter().partition(|m| lag(view, m).is_some());
-        match known.iter().filter_map(|m| lag(view, m)).max() {
-            _ if !unknown.is_empty() => {
-                self.warn(sentence!("the lag of {} is unknown", Part::members(unknown)));
-            }
-            None => self.warn("no voter is healthy, so the lag is unknown"),
-            Some(lag) if lag <= MAX_LAG => self.pass(format!("lag {lag}")),
-            Some(lag) if is_safe => self.warn(format!("a voter has a lag of {} entries", thousands(lag))),
-            Some(lag) => self.block(
-                format!("a voter has a lag of {} entries", thousands(lag)),
-                "wait until it has caught up",
-            ),
+        let advice = if view.outage().is_some() {
+            diagnose(view)
+                .then("restore the quorum first, and do not remove a member while the quorum is lost")
+        } else if !is_safe {
+            NextStep::from(sentence!(
+                "repair {} first: until then, the quorum could be lost while another member is \
+                 defragmented",
+                Part::members(to_repair)
+            ))
+        } else if view.tolerated_failures() == Some(0) {
+            "if another member fails now, the quorum is lost".into()
+        } else {
+            "the others keep the quorum while one of them is defragmented".into()
+        };
+        let states = Sentence::join(unhealthy.iter().map(|m| m.describe_state()), ", ");
+        self.block_or_warn(!is_safe, sentence!("{} ({count})", states), advice);
+    }
+
+    fn voter_lag_check(&mut self) {
+        let view = &self.input.view;
+        let healthy = view.voters().filter(|m| m.state.is_healthy()).collect_vec();
+        let unknown = healthy.iter().copied().filter(|m| lag(view, m).is_none()).collect_vec();
+        if !unknown.is_empty() {
+            return self.warn(sentence!("the lag of {} is unknown", Part::members(unknown)));
         }
-        self.require(no_corrupt(view), "no CORRUPT alarm");
+        let Some(highest) = healthy.iter().filter_map(|m| lag(view, m)).max() else {
+            return self.warn("no voter is healthy, so the lag is unknown");
+        };
+        if highest <= MAX_LAG {
+            return self.pass(format!("lag {highest}"));
+        }
+        let problem = format!("a voter has a lag of {} entries", thousands(highest));
+        if self.can_defragment_all() {
+            self.warn(problem);
+        } else {
+            self.block(problem, "wait until it has caught up");
+        }
     }
 
     /// Checks a cluster whose voters are all healthy or hidden.
@@ -255,15 +305,19 @@ impl<'a> PlanBuilder<'a> {
         }
     }
 
-    /// Returns the expected reclaimed bytes, and the db size, of all members together.
-    fn reclaimable(&self) -> (Bytes, Bytes) {
-        let steps = &self.plan.steps;
-        let reclaimable = steps.iter().filter_map(|s| Some(s.before?.saturating_sub(s.after?).0)).sum();
-        (Bytes(reclaimable), Bytes(steps.iter().filter_map(|s| Some(s.before?.0)).sum()))
+    /// Returns the bytes that all steps together are expected to reclaim.
+    fn reclaimable(&self) -> Bytes {
+        Bytes(self.plan.steps.iter().filter_map(|s| Some(s.before?.saturating_sub(s.after?).0)).sum())
+    }
+
+    /// Returns the db size of all members of the plan together.
+    fn total_size(&self) -> Bytes {
+        Bytes(self.plan.steps.iter().filter_map(|s| Some(s.before?.0)).sum())
     }
 
     fn defragment_consequences(&mut self, options: &DefragOptions, targets: usize) {
-        let (reclaimable, size) = self.reclaimable();
+        let reclaimable = self.reclaimable();
+        let size = self.total_size();
         if targets > 0 {
             let more = if self.compacts() { ", and what the compaction frees" } else { "" };
             self.add_consequence(format!("Reclaims about {reclaimable} of {size}{more}."));
@@ -293,7 +347,8 @@ impl<'a> PlanBuilder<'a> {
     }
 
     fn defragment_warnings(&mut self, targets: &[&'a MemberView]) {
-        let (reclaimable, size) = self.reclaimable();
+        let reclaimable = self.reclaimable();
+        let size = self.total_size();
         if size.0 > 0 && reclaimable.0 < size.0 / 50 && !self.compacts() {
             self.warn(format!("the defragmentation reclaims almost nothing: about {reclaimable} of {size}"));
         }
@@ -350,8 +405,10 @@ impl<'a> PlanBuilder<'a> {
         let past = [history.list(&self.input.view), history.journal.clone()].concat();
         for m in targets {
             let Some(id) = m.id else { continue };
-            let forecast = StallForecast::new(m, &past, find_slow_sync(self.input, m));
-            let forecast = self.input.defrag_delay.map_or(forecast, |delay| forecast.with_delay(delay));
+            let mut forecast = StallForecast::new(m, &past, find_slow_sync(self.input, m));
+            if let Some(delay) = self.input.defrag_delay {
+                forecast = forecast.with_delay(delay);
+            }
             let title = sentence!("defragment {}", *m);
             let etcdctl = etcdctl_for_member(&self.input.view, id, "defrag");
             self.plan.steps.push(Step {
@@ -369,8 +426,9 @@ impl<'a> PlanBuilder<'a> {
         let is_of_kubernetes =
             self.input.probes.has_kubernetes_keys || view.installation().kind.is_control_plane();
         let longest = self.plan.steps.iter().filter_map(|step| Some(step.forecast?.longest())).max();
+        let has_long_stall = longest.is_some_and(|stall| stall >= KUBERNETES_STALL);
         // Under NOSPACE no controller can renew its lease anyway.
-        if is_of_kubernetes && longest >= Some(KUBERNETES_STALL) && !view.has_no_space() {
+        if is_of_kubernetes && has_long_stall && !view.has_no_space() {
             self.warn(sentence!("a stall of 10 s can make Kubernetes controllers restart").with_detail(
                 ": ",
                 "they lose their lease, but running pods are not affected. Choose a quiet time",
@@ -380,12 +438,8 @@ impl<'a> PlanBuilder<'a> {
 
     /// The engine checks again before each defragmentation. So a plan whose other steps help is not blocked.
     pub fn disk_checks(&mut self, targets: &[&MemberView]) {
-        let disarm = self.plan.steps.iter().find_map(|step| self.disarm_condition(step));
         let continues = self.plan.after_failure == OnStepFailure::Continue;
-        let helps_against_alarm = disarm.is_some_and(|condition| {
-            continues && targets.iter().any(|m| self.input.view.disk_shortage(m).is_none())
-                || condition == Condition::Met
-        });
+        let helps_against_alarm = self.helps_against_alarm(targets);
         for m in targets {
             let effect = if continues {
                 sentence!("{} is skipped", *m)
@@ -411,6 +465,18 @@ impl<'a> PlanBuilder<'a> {
                 ));
             }
         }
+    }
+
+    /// Returns whether the plan gets closer to disarming NOSPACE, even if a member lacks disk space.
+    fn helps_against_alarm(&self, targets: &[&MemberView]) -> bool {
+        let Some(disarm) = self.plan.steps.iter().find_map(|step| self.disarm_condition(step)) else {
+            return false;
+        };
+        if disarm == Condition::Met {
+            return true;
+        }
+        self.plan.after_failure == OnStepFailure::Continue
+            && targets.iter().any(|m| self.input.view.disk_shortage(m).is_none())
     }
 
     fn describe_disk(&mut self, m: &MemberView) {
@@ -447,6 +513,7 @@ impl PastOperation {
     }
 }
 
+/// Returns whether later operations have done all that `past` has left undone.
 pub fn is_superseded(past: &PastOperation, later: &[PastOperation]) -> bool {
     let done = past.defragmented_by(later);
     past.undefragmented().all(|m| done.contains(&m)) && past.is_disarmed(later)

@@ -1,5 +1,22 @@
-//! What must be true before and after a change of the member list. No I/O.
+//! Decides whether a change of the member list is safe now, and whether it has worked. No I/O.
+//!
+//! A voter is ready if it is healthy, and its lag is known and at most 1,000 entries.
+//! Every change needs a leader, and a quorum of ready voters. Each kind needs more:
+//!
+//! | change | also needs |
+//! |---|---|
+//! | add | a free peer URL, no learner, and all voters ready. A second voter must be a learner first. |
+//! | promote | The learner is healthy and has caught up. |
+//! | update | a free peer URL, and a voter that is the only one, or a follower whose peers are a ready quorum |
+//! | remove a learner | nothing |
+//! | remove a voter | It is neither the leader nor the only voter. If it may be healthy, all others are ready. |
+//!
+//! A change that the member list already shows needs only a leader.
+//!
+//! Example: m1 leads, m2 is healthy, and m3 is down. m3 can be removed. m2 cannot, because m3 is not ready.
+//! For the same reason, no member can be added until m3 is repaired or removed.
 
+use std::slice;
 use std::time::Duration;
 
 use itertools::Itertools;
@@ -31,8 +48,12 @@ pub fn listed(view: &ClusterView, id: MemberId) -> Option<&MemberView> {
 
 /// Returns the member that has one of these peer URLs. etcd gives no URL to two members.
 pub fn member_at<'a>(view: &'a ClusterView, peer_urls: &[String]) -> Option<&'a MemberView> {
-    let mut members = view.members.iter().filter(|m| m.listed);
-    members.find(|m| m.peer_urls.iter().any(|own| peer_urls.iter().any(|url| url == own.raw())))
+    view.members.iter().find(|m| is_listed_at(m, peer_urls))
+}
+
+/// Returns whether the member list has `m`, with one of these peer URLs.
+pub(super) fn is_listed_at(m: &MemberView, peer_urls: &[String]) -> bool {
+    m.listed && m.peer_urls.iter().any(|own| peer_urls.iter().any(|url| url == own.raw()))
 }
 
 /// A member gets its name in the member list at its first start.
@@ -55,11 +76,15 @@ pub enum LearnerState {
 impl LearnerState {
     /// Judges health and lag. It does not check that `m` is a learner.
     pub fn new(evidence: &ClusterEvidence, m: &MemberView) -> Self {
-        match (m.state, lag(evidence, m)) {
-            (MemberState::Unstarted, _) => Self::NeverStarted,
-            (state, _) if !state.is_healthy() => Self::Unhealthy(state),
-            (_, Some(..=MAX_LAG)) => Self::Ready,
-            (_, lag) => Self::Lagging(lag),
+        if m.state == MemberState::Unstarted {
+            return Self::NeverStarted;
+        }
+        if !m.state.is_healthy() {
+            return Self::Unhealthy(m.state);
+        }
+        match lag(evidence, m) {
+            Some(lag) if lag <= MAX_LAG => Self::Ready,
+            lag => Self::Lagging(lag),
         }
     }
 
@@ -86,16 +111,24 @@ pub(in crate::ops) fn is_applied(change: &MemberChange, view: &ClusterView) -> b
         MemberChange::AddVoter { peer_urls } | MemberChange::PromoteLearner { peer_urls } => {
             member_at(view, peer_urls).is_some_and(MemberView::is_voter)
         }
-        MemberChange::UpdateMember { member, peer_urls } => listed(view, *member).is_some_and(|m| {
-            itertools::equal(m.peer_urls.iter().map(UntrustedText::raw).sorted(), peer_urls.iter().sorted())
-        }),
-        MemberChange::RemoveMember { member } => view.member_count() > 0 && listed(view, *member).is_none(),
+        MemberChange::UpdateMember { member, peer_urls } => has_exact_urls(view, *member, peer_urls),
+        MemberChange::RemoveMember { member } => is_removed(view, *member),
     }
 }
 
-/// Returns whether at least `needed` voters other than `except` are healthy and have caught up.
-/// `risk` says why they are needed.
-fn has_voters(
+/// The order of the URLs does not count.
+fn has_exact_urls(view: &ClusterView, id: MemberId, peer_urls: &[String]) -> bool {
+    let Some(m) = listed(view, id) else { return false };
+    itertools::equal(m.peer_urls.iter().map(UntrustedText::raw).sorted(), peer_urls.iter().sorted())
+}
+
+/// An empty member list is unknown, so it proves no removal.
+fn is_removed(view: &ClusterView, id: MemberId) -> bool {
+    view.member_count() > 0 && listed(view, id).is_none()
+}
+
+/// Checks that at least `needed` voters other than `except` are ready. `risk` says why they are needed.
+fn require_ready_voters(
     evidence: &ClusterEvidence,
     except: Option<MemberId>,
     needed: usize,
@@ -103,22 +136,25 @@ fn has_voters(
     next: impl Into<NextStep>,
 ) -> Condition {
     let voters = evidence.voters().filter(|m| m.id != except).collect_vec();
-    let (healthy, others): (Vec<_>, Vec<_>) =
-        voters.iter().map(|m| check_member(evidence, m)).partition(|c| *c == Met);
-    let late = voters.iter().filter(|m| m.state.is_healthy() && lag(evidence, m).is_none()).collect_vec();
-    match others.first() {
-        _ if healthy.len() >= needed => Met,
-        // The voters that are down are not needed, so they are not the reason.
-        _ if healthy.len() + late.len() >= needed => all(late.iter().map(|m| check_member(evidence, m))),
-        Some(NotYet(cause)) => not_yet(sentence!("{}; {}", &cause.reason, risk), next),
-        Some(Failed(cause)) => {
-            failed(sentence!("{}; {}", &cause.reason, risk), cause.next.clone().then(next))
-        }
-        _ => failed(risk, "add another voter first"),
+    let ready = voters.iter().filter(|m| check_member(evidence, m) == Met).count();
+    if ready >= needed {
+        return Met;
+    }
+    let with_unknown_lag =
+        voters.iter().filter(|m| m.state.is_healthy() && lag(evidence, m).is_none()).collect_vec();
+    if ready + with_unknown_lag.len() >= needed {
+        // The voters that are down are not needed, so the refusal names an unknown lag.
+        return all(with_unknown_lag.iter().map(|m| check_member(evidence, m)));
+    }
+    match all(voters.iter().map(|m| check_member(evidence, m))) {
+        NotYet(cause) => not_yet(sentence!("{}; {}", &cause.reason, risk), next),
+        Failed(cause) => failed(sentence!("{}; {}", &cause.reason, risk), cause.next.then(next)),
+        // All voters are ready, but they are too few.
+        Met => failed(risk, "add another voter first"),
     }
 }
 
-/// Returns whether the change keeps a quorum of healthy voters.
+/// Applies the rule of this file.
 pub(in crate::ops) fn check_before(
     cluster: ClusterId,
     evidence: &ClusterEvidence,
@@ -131,24 +167,24 @@ pub(in crate::ops) fn check_before(
         let next = recover.after("start the others").with_flags(&evidence.connection);
         return not_yet(format!("no leader: {outage}"), next);
     }
-    if evidence.installation().row().hidden_members.is_some() && takes_no_vote(change, evidence) {
-        return all([
-            has_leader(evidence, cluster),
-            keeps_quorum(change, &with_hidden_members_healthy(evidence)),
-        ]);
-    }
-    all([has_leader(evidence, cluster), keeps_quorum(change, evidence)])
+    // Some installations always hide the other members from this host. A removal that costs no vote must
+    // still be possible there.
+    let hides_members = evidence.installation().row().hidden_members.is_some();
+    let quorum = if hides_members && is_removal_without_lost_vote(change, evidence) {
+        keeps_quorum(change, &with_hidden_members_healthy(evidence))
+    } else {
+        keeps_quorum(change, evidence)
+    };
+    all([has_leader(evidence, cluster), quorum])
 }
 
-/// Returns whether the step leaves the quorum as safe as it is, whatever the health of the other members.
-fn takes_no_vote(change: &MemberChange, view: &ClusterView) -> bool {
-    match change {
-        MemberChange::RemoveMember { member } => !listed(view, *member).is_some_and(may_be_healthy_voter),
-        _ => false,
-    }
+/// Returns whether the change removes a learner, or a voter that is known to be down.
+fn is_removal_without_lost_vote(change: &MemberChange, view: &ClusterView) -> bool {
+    let MemberChange::RemoveMember { member } = change else { return false };
+    !listed(view, *member).is_some_and(may_be_healthy_voter)
 }
 
-/// With a hidden leader, no lag is known either.
+/// Also counts an unknown lag as 0, because no lag is known if the leader is hidden.
 fn with_hidden_members_healthy(evidence: &ClusterEvidence) -> ClusterEvidence {
     let mut evidence = evidence.clone();
     for m in &mut evidence.members {
@@ -168,7 +204,7 @@ fn keeps_quorum(change: &MemberChange, evidence: &ClusterEvidence) -> Condition 
     let Some(quorum) = evidence.quorum() else {
         return not_yet("the member list is unknown", diagnose(evidence));
     };
-    let own = match change {
+    let for_this_change = match change {
         MemberChange::AddVoter { .. } if evidence.voter_count() == 1 => failed(
             "the quorum would be lost until the second voter runs",
             "add it as a learner, without --voter",
@@ -179,27 +215,26 @@ fn keeps_quorum(change: &MemberChange, evidence: &ClusterEvidence) -> Condition 
         }
         MemberChange::PromoteLearner { peer_urls } => check_learner(evidence, peer_urls),
         MemberChange::UpdateMember { member, peer_urls } => can_update(evidence, *member, peer_urls, quorum),
-        MemberChange::RemoveMember { member } => {
-            listed(evidence, *member).map_or(Met, |m| can_remove(evidence, m))
-        }
+        MemberChange::RemoveMember { member } => can_remove(evidence, *member),
     };
     let risk = "a change of members needs a healthy quorum";
-    all([has_voters(evidence, None, quorum, risk, "repair that member first"), own])
+    all([require_ready_voters(evidence, None, quorum, risk, "repair that member first"), for_this_change])
 }
 
 /// Refuses a new member at the peer URL of `owner`.
 /// If that member is down, the user probably wants to give it new data.
-pub(super) fn url_is_taken(evidence: &ClusterEvidence, owner: &MemberView) -> Refusal {
-    let next = match owner {
-        _ if owner.state.is_healthy() => "choose another peer URL".into(),
-        _ if owner.learner || !has_started(owner) => {
-            member_step(evidence, "start that member, or first remove it", "remove", owner)
-        }
-        _ => advise_on_empty_member(evidence, owner).with_flags(&evidence.connection),
+pub(super) fn refuse_taken_url(evidence: &ClusterEvidence, owner: &MemberView) -> Refusal {
+    let next = if owner.state.is_healthy() {
+        "choose another peer URL".into()
+    } else if owner.learner || !has_started(owner) {
+        member_step(evidence, "start that member, or first remove it", "remove", owner)
+    } else {
+        advise_on_empty_member(evidence, owner).with_flags(&evidence.connection)
     };
     Refusal::new(sentence!("{} has this peer URL", owner), next)
 }
 
+/// Returns a step with the command `etcdtop member VERB NAME`.
 pub(in crate::ops) fn member_step(
     evidence: &ClusterEvidence,
     text: &str,
@@ -213,12 +248,13 @@ fn remove_if_gone(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
     member_step(evidence, "if it is gone for good, remove it", "remove", m)
 }
 
+/// Returns whether neither this host nor another member has a sign of life from `m`.
 fn may_be_gone(m: &MemberView) -> bool {
     matches!(m.state, MemberState::Refused | MemberState::Unreachable | MemberState::Unstarted)
         && m.has_peers != Some(true)
 }
 
-/// Returns the step for the voter that [`has_voters`] names.
+/// Returns the step for the first voter that is not ready.
 /// A member that may still run is not offered for removal.
 fn advise_on_unhealthy_voter(evidence: &ClusterEvidence, except: Option<MemberId>) -> NextStep {
     match evidence.voters().find(|m| m.id != except && check_member(evidence, m) != Met) {
@@ -229,7 +265,7 @@ fn advise_on_unhealthy_voter(evidence: &ClusterEvidence, except: Option<MemberId
 
 fn can_add(evidence: &ClusterEvidence, peer_urls: &[String]) -> Condition {
     if let Some(m) = member_at(evidence, peer_urls) {
-        return Failed(url_is_taken(evidence, m));
+        return Failed(refuse_taken_url(evidence, m));
     }
     let is_remote = !peer_urls.iter().any(|url| is_loopback_url(&url.as_str().into()));
     if is_remote && let Some(m) = evidence.voters().find(|m| m.peer_urls == [DEFAULT_PEER_URL.into()]) {
@@ -240,28 +276,28 @@ fn can_add(evidence: &ClusterEvidence, peer_urls: &[String]) -> Condition {
             command_step(evidence, "first set its peer URL to the address of its host", &update),
         );
     }
-    if let Some(m) = evidence.members.iter().find(|m| m.listed && m.learner) {
-        let by_user = if LearnerState::new(evidence, m) == LearnerState::Ready {
-            member_step(evidence, "first promote the learner", "promote", m)
-        } else {
-            "promote the learner when it has caught up".into()
-        };
-        let mut next = evidence.installation().by_owner(by_user, "wait until it is a voter".into());
-        if may_be_gone(m) {
-            next = next.then(remove_if_gone(evidence, m));
-        }
-        return failed(sentence!("{} is a learner", m), next);
+    if let Some(learner) = evidence.members.iter().find(|m| m.listed && m.learner) {
+        return failed(sentence!("{} is a learner", learner), advise_on_existing_learner(evidence, learner));
     }
     // etcd before 3.5.30 and 3.6.11 refuses this too.
     // A replacement must know that before it removes a member.
+    let risk = "a voter that is down still counts for the quorum";
     let next = advise_on_unhealthy_voter(evidence, None);
-    has_voters(
-        evidence,
-        None,
-        evidence.voter_count(),
-        "a voter that is down still counts for the quorum",
-        next,
-    )
+    require_ready_voters(evidence, None, evidence.voter_count(), risk, next)
+}
+
+fn advise_on_existing_learner(evidence: &ClusterEvidence, learner: &MemberView) -> NextStep {
+    let promote = if LearnerState::new(evidence, learner) == LearnerState::Ready {
+        member_step(evidence, "first promote the learner", "promote", learner)
+    } else {
+        "promote the learner when it has caught up".into()
+    };
+    // A distribution promotes its learners itself.
+    let next = evidence.installation().by_owner(promote, "wait until it is a voter".into());
+    if may_be_gone(learner) {
+        return next.then(remove_if_gone(evidence, learner));
+    }
+    next
 }
 
 /// etcd accepts a promotion from 90% of the leader's index on, also of a learner that is down.
@@ -270,13 +306,11 @@ fn check_learner(evidence: &ClusterEvidence, peer_urls: &[String]) -> Condition 
     let Some(m) = member_at(evidence, peer_urls) else {
         return failed("the learner was removed", "add the learner again");
     };
-    match LearnerState::new(evidence, m) {
-        state if m.learner && state != LearnerState::Ready => not_yet(
-            sentence!("{}: {}", m, state.describe()),
-            "start the learner, and wait until it has caught up",
-        ),
-        _ => Met,
+    let state = LearnerState::new(evidence, m);
+    if !m.learner || state == LearnerState::Ready {
+        return Met;
     }
+    not_yet(sentence!("{}: {}", m, state.describe()), "start the learner, and wait until it has caught up")
 }
 
 /// Works like [`check_learner`], and also says if the learner runs with its old data or its old flags.
@@ -306,34 +340,42 @@ fn can_update(evidence: &ClusterEvidence, id: MemberId, peer_urls: &[String], qu
             "remove the learner, and add it with the new URL",
         );
     }
-    let mut owners = peer_urls.chunks(1).filter_map(|url| member_at(evidence, url));
-    if let Some(other) = owners.find(|other| other.id != m.id) {
-        return failed(sentence!("{} has this peer URL", other), "choose another peer URL");
+    for url in peer_urls {
+        if let Some(owner) = member_at(evidence, slice::from_ref(url))
+            && owner.id != m.id
+        {
+            return failed(sentence!("{} has this peer URL", owner), "choose another peer URL");
+        }
     }
     if evidence.voter_count() == 1 {
         return Met;
     }
     let risk = sentence!("the quorum could be lost until {} listens at the new URL", m);
-    all([has_voters(evidence, m.id, quorum, risk, "repair that member first"), is_follower(evidence, m)])
-}
-
-fn can_remove(evidence: &ClusterEvidence, m: &MemberView) -> Condition {
-    let others = evidence.voter_count().saturating_sub(1);
-    if m.learner {
-        return Met;
-    }
-    if others == 0 {
-        return failed(sentence!("{} is the only voter", m), "add another member first");
-    }
-    // The quorum that commits the removal of a dead voter is a quorum afterwards too.
-    let needed = if may_be_healthy_voter(m) { others } else { 0 };
-    let risk = sentence!("without {} the quorum could be lost", m);
     all([
-        has_voters(evidence, m.id, needed, risk, advise_on_unhealthy_voter(evidence, m.id)),
+        require_ready_voters(evidence, m.id, quorum, risk, "repair that member first"),
         is_follower(evidence, m),
     ])
 }
 
+fn can_remove(evidence: &ClusterEvidence, id: MemberId) -> Condition {
+    let Some(m) = listed(evidence, id) else { return Met };
+    if m.learner {
+        return Met;
+    }
+    let other_voters = evidence.voter_count().saturating_sub(1);
+    if other_voters == 0 {
+        return failed(sentence!("{} is the only voter", m), "add another member first");
+    }
+    if !may_be_healthy_voter(m) {
+        // The quorum that commits the removal of a dead voter is a quorum afterwards too.
+        return is_follower(evidence, m);
+    }
+    let risk = sentence!("without {} the quorum could be lost", m);
+    let next = advise_on_unhealthy_voter(evidence, m.id);
+    all([require_ready_voters(evidence, m.id, other_voters, risk, next), is_follower(evidence, m)])
+}
+
+/// Returns false for a learner, and for a voter that is known to be unhealthy.
 pub(in crate::ops) fn may_be_healthy_voter(m: &MemberView) -> bool {
     m.is_voter() && (m.state.is_healthy() || m.may_be_healthy() || m.state == MemberState::Defragmenting)
 }
@@ -345,66 +387,72 @@ fn is_follower(view: &ClusterView, m: &MemberView) -> Condition {
     failed(sentence!("{} is the leader", m), "make a new plan, so that the leader is moved first")
 }
 
+/// Checks that there is a leader, that the member list shows the change, and that a promoted member is ready.
 pub(in crate::ops) fn check_after(
     cluster: ClusterId,
     evidence: &ClusterEvidence,
     change: &MemberChange,
 ) -> Condition {
-    let own = match change {
-        _ if !is_applied(change, evidence) => {
-            not_yet("the member list does not show the change yet", diagnose(evidence))
-        }
-        MemberChange::PromoteLearner { peer_urls } => {
-            match member_at(evidence, peer_urls).map_or(Met, |m| check_member(evidence, m)) {
-                // A learner that has refused the password is not visible until the poller connects again.
-                Failed(reason) => NotYet(reason),
-                other => other,
-            }
-        }
-        _ => Met,
-    };
-    all([has_leader(evidence, cluster), own])
+    all([has_leader(evidence, cluster), check_effect(evidence, change)])
+}
+
+fn check_effect(evidence: &ClusterEvidence, change: &MemberChange) -> Condition {
+    if !is_applied(change, evidence) {
+        return not_yet("the member list does not show the change yet", diagnose(evidence));
+    }
+    let MemberChange::PromoteLearner { peer_urls } = change else { return Met };
+    let Some(promoted) = member_at(evidence, peer_urls) else { return Met };
+    match check_member(evidence, promoted) {
+        Met => Met,
+        // A learner that has refused the password is not visible until the poller connects again.
+        NotYet(refusal) | Failed(refusal) => NotYet(refusal),
+    }
 }
 
 /// The poller requests the member list every 5 s.
 const MAX_LIST_AGE: Duration = Duration::from_secs(6);
 
+/// Returns the outcome of a call whose response was lost, or `None` while it can still take effect.
 pub(in crate::ops) fn resolve(lost: &LostCall<'_>, change: &MemberChange) -> Option<StepOutcome> {
     if is_applied(change, lost.now) {
         return Some(StepOutcome::Done);
     }
-    lost.call
-        .has_expired(lost.at.saturating_sub(MAX_LIST_AGE))
-        .then(|| lost.fail("the member list has not changed"))
+    if lost.call.has_expired(lost.at.saturating_sub(MAX_LIST_AGE)) {
+        return Some(lost.fail("the member list has not changed"));
+    }
+    None
 }
 
-/// Returns why nothing is left to do. None if something is.
+/// Returns why nothing is left to do, or `None` if the request still needs a step.
 pub(super) fn finished_reason(request: &MemberRequest, view: &ClusterView) -> Option<Sentence> {
     match request {
         MemberRequest::Add { new, .. } | MemberRequest::AddVoter { new } => already_voter(joined(view, new)?),
         MemberRequest::Promote { member } => already_voter(listed(view, *member)?),
-        MemberRequest::Update { member, peer_urls } => {
-            let change = MemberChange::UpdateMember { member: *member, peer_urls: peer_urls.clone() };
-            is_applied(&change, view)
-                .then(|| sentence!("{} already has these peer URLs", view.named(*member)))
+        MemberRequest::Update { member, peer_urls } if has_exact_urls(view, *member, peer_urls) => {
+            Some(sentence!("{} already has these peer URLs", view.named(*member)))
         }
-        MemberRequest::Remove { member, .. } => {
-            is_applied(&MemberChange::RemoveMember { member: *member }, view)
-                .then(|| sentence!("member {member} was removed"))
+        MemberRequest::Remove { member, .. } if is_removed(view, *member) => {
+            Some(sentence!("member {member} was removed"))
         }
-        MemberRequest::Replace { member, new, .. } => {
-            let id = joined(view, new).filter(|m| m.is_voter() && listed(view, *member).is_none())?.id?;
-            Some(sentence!(
-                "member {member} was replaced by {id}; to replace that one too, name it by its id"
-            ))
-        }
+        MemberRequest::Update { .. } | MemberRequest::Remove { .. } => None,
+        MemberRequest::Replace { member, new, .. } => already_replaced(view, *member, new),
     }
 }
 
-fn already_voter(m: &MemberView) -> Option<Sentence> {
-    m.is_voter().then(|| sentence!("{} is already a voter", m))
+fn already_replaced(view: &ClusterView, old: MemberId, new: &NewMember) -> Option<Sentence> {
+    let successor = joined(view, new)?;
+    if !successor.is_voter() || listed(view, old).is_some() {
+        return None;
+    }
+    let id = successor.id?;
+    Some(sentence!("member {old} was replaced by {id}; to replace that one too, name it by its id"))
 }
 
+fn already_voter(m: &MemberView) -> Option<Sentence> {
+    if m.is_voter() { Some(sentence!("{} is already a voter", m)) } else { None }
+}
+
+/// Returns the new member, if it is healthy and has the requested name.
 fn joined<'a>(view: &'a ClusterView, new: &NewMember) -> Option<&'a MemberView> {
     member_at(view, &new.peer_urls).filter(|m| m.name.raw() == new.name && m.state.is_healthy())
 }

@@ -14,6 +14,14 @@ pub(super) fn is_plain_name(name: &str) -> bool {
     !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
 
+/// etcd matches the other members by their URLs. Their names only have to differ.
+fn name_in_initial_cluster(m: &MemberView) -> String {
+    match m.id {
+        Some(id) if m.distinct_name.is_some() || !is_plain_name(m.name.raw()) => id.to_string(),
+        _ => m.name.to_string(),
+    }
+}
+
 /// Says how to start the new member, which `evidence` already lists.
 /// It is empty if it has started: it must keep its data then.
 pub(super) fn instructions(evidence: &ClusterEvidence, new: &NewMember) -> Vec<GuideLine> {
@@ -31,12 +39,7 @@ pub(super) fn instructions(evidence: &ClusterEvidence, new: &NewMember) -> Vec<G
     }
     let mut entries = Vec::new();
     for m in evidence.members.iter().filter(|m| m.listed) {
-        // etcd matches the other members by their URLs. Their names only have to differ.
-        let name = match m.id {
-            _ if m == learner => new.name.clone(),
-            Some(id) if m.distinct_name.is_some() || !is_plain_name(m.name.raw()) => id.to_string(),
-            _ => m.name.to_string(),
-        };
+        let name = if m == learner { new.name.clone() } else { name_in_initial_cluster(m) };
         entries.extend(m.peer_urls.iter().map(|url| format!("{name}={url}")));
     }
     let flags = [
@@ -47,7 +50,7 @@ pub(super) fn instructions(evidence: &ClusterEvidence, new: &NewMember) -> Vec<G
     ]
     .map(|(flag, value)| (flag, shell_quoted(&value)));
     let leader_status = evidence.leader.and_then(|id| evidence.member(id)?.status.as_ref());
-    let version = leader_status.map_or_else(String::new, |s| format!(" {}", s.version));
+    let version = leader_status.map(|s| format!(" {}", s.version)).unwrap_or_default();
     let mut lines = vec![Text(if row.can_inspect_host {
         sentence!("On the host of {}: stop etcd, move its data aside, start etcd{version} with:", &name)
     } else {

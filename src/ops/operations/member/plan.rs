@@ -1,11 +1,24 @@
-//! Plans changes of the member list. Each step is checked against the cluster that the steps before it will
-//! leave, so a replacement removes nothing if the new member cannot be added.
+//! Plans a change of the member list.
+//!
+//! | request | steps |
+//! |---|---|
+//! | add | add a learner, then promote it. The user can ask for only a learner, or for a voter at once. |
+//! | promote | promote the learner |
+//! | update, remove | move the leader away if the member leads, then update or remove the member |
+//! | replace | the steps of remove, then those of add |
+//!
+//! A plan leaves out the steps that the member list already shows. `checks.rs` checks each step against the
+//! cluster that the steps before it will leave. If one step is blocked, no step runs.
+//! etcdtop refuses to replace a member of a distribution that has its own manual for that.
+//!
+//! Example: m3 of three voters is down, and the user replaces it. The steps are: remove m3, add a learner,
+//! promote it. If another learner exists, the addition is blocked, so m3 is not removed either.
 
 use itertools::Itertools;
 
 use super::checks::{
-    LearnerState, check_before, finished_reason, has_started, listed, may_be_healthy_voter, member_at,
-    url_is_taken,
+    LearnerState, check_before, finished_reason, has_started, is_listed_at, listed, may_be_healthy_voter,
+    member_at, refuse_taken_url,
 };
 use super::instructions::{instructions, is_plain_name};
 use super::{MemberChange, MemberRequest, NewMember};
@@ -50,58 +63,21 @@ impl PlanBuilder<'_> {
             return Ok(());
         }
         let mut planner = MemberPlanner { builder: self, expected: ClusterEvidence::clone(view) };
-        let (title, name, effect) = match request {
-            MemberRequest::Add { new, stays_learner } => {
-                let role = if *stays_learner { JoinAs::Learner } else { JoinAs::LearnerThenVoter };
-                ("Addition", view.named_as(&new.name), planner.add(new, role))
-            }
-            MemberRequest::AddVoter { new } => {
-                ("Addition", view.named_as(&new.name), planner.add(new, JoinAs::Voter))
-            }
-            MemberRequest::Promote { member } => {
-                let m = find_member(view, *member)?;
-                planner.promote(&m.full_label(), &NewMember::from_view(m).peer_urls);
-                let state = LearnerState::new(view, m);
-                (
-                    "Promotion",
-                    view.named(*member),
-                    sentence!("The learner becomes a voter when it has caught up ({}).", state.describe()),
-                )
-            }
-            MemberRequest::Update { member, peer_urls } => (
-                "Update",
-                view.named(*member),
-                planner.update(*member, find_member(view, *member)?, peer_urls),
-            ),
-            MemberRequest::Remove { member, .. } => {
-                let m = find_member(view, *member)?;
-                planner.remove(*member, m);
-                let effect = if has_started(m) {
-                    "The member leaves the cluster, and its process stops."
-                } else {
-                    "The member has never joined. It is removed from the member list."
-                };
-                ("Removal", view.named(*member), effect.into())
-            }
-            MemberRequest::Replace { member, name, new } => {
-                ("Replacement", view.named_as(name), planner.replace(*member, new)?)
-            }
-        };
-        self.warn_of_owner(request);
+        let effect = planner.plan_steps(request)?;
+        self.warn_of_distribution(request);
+        self.plan.title = title(view, request);
         let quorum = sentence!("Now {}.", describe_quorum(view));
-        // The form of the dashboard starts without a name.
-        let gap = if name.name.is_empty() { "" } else { " " };
-        self.plan.title = sentence!("{title} of member{gap}{}", name);
         self.plan.consequences.splice(..0, [effect, quorum]);
         Ok(())
     }
 
-    /// Without a quorum, another procedure is needed.
+    /// Blocks the plan with the manual of the distribution, and adds the facts that the user needs there.
     fn refuse_replacement(&mut self, member: MemberId, name: &str, manual: &Manual) {
         let view = &self.input.view;
         self.plan.title = sentence!("Replacement of member {}", view.named_as(name));
         let reason = format!("etcdtop does not replace a member of {}", view.installation().row().name);
         self.block(reason, manual);
+        // Without a quorum, another procedure is needed.
         if view.outage().is_some() {
             let condition = check_before(self.plan.cluster, view, &MemberChange::RemoveMember { member });
             self.require(condition, "the cluster has a leader");
@@ -113,12 +89,12 @@ impl PlanBuilder<'_> {
             self.add_consequence(sentence!("The best copy: {}.", newest));
         }
         if let Some(m) = listed(view, member) {
-            self.stop_check(m);
+            self.check_old_member(m);
         }
     }
 
     /// A distribution does not know of the change, and can undo it.
-    fn warn_of_owner(&mut self, request: &MemberRequest) {
+    fn warn_of_distribution(&mut self, request: &MemberRequest) {
         let view = &self.input.view;
         let Some(manual) = view.installation().manual(Procedure::Replace) else { return };
         let risk = match request {
@@ -140,24 +116,41 @@ impl PlanBuilder<'_> {
     }
 }
 
+fn title(view: &ClusterView, request: &MemberRequest) -> Sentence {
+    let (noun, member) = match request {
+        MemberRequest::Add { new, .. } | MemberRequest::AddVoter { new } => {
+            ("Addition", view.named_as(&new.name))
+        }
+        MemberRequest::Promote { member } => ("Promotion", view.named(*member)),
+        MemberRequest::Update { member, .. } => ("Update", view.named(*member)),
+        MemberRequest::Remove { member, .. } => ("Removal", view.named(*member)),
+        MemberRequest::Replace { name, .. } => ("Replacement", view.named_as(name)),
+    };
+    // The form of the dashboard starts without a name.
+    let gap = if member.name.is_empty() { "" } else { " " };
+    sentence!("{noun} of member{gap}{}", member)
+}
+
 fn find_member(evidence: &ClusterEvidence, id: MemberId) -> Result<&MemberView, PlanError> {
     listed(evidence, id).ok_or_else(|| PlanError::from(removed(evidence, id)))
 }
 
 /// Returns `None` for a learner, and for a voter that is known to be down.
 fn removal_warning(m: &MemberView) -> Option<Sentence> {
-    match m.state {
-        _ if m.learner => None,
-        MemberState::Ok | MemberState::Slow => {
-            Some(sentence!("{} is healthy: its clients will need other endpoints", m))
-        }
-        // A member looks hung while another client defragments it.
-        MemberState::Hung | MemberState::Starting | MemberState::NoLeader => {
-            Some(sentence!("{} still runs ({}) and may recover: read its log first", m, m.state.label()))
-        }
-        _ => may_be_healthy_voter(m)
-            .then(|| sentence!("{} does not respond to this host, but may be healthy", m)),
+    if m.learner {
+        return None;
     }
+    if m.state.is_healthy() {
+        return Some(sentence!("{} is healthy: its clients will need other endpoints", m));
+    }
+    // A member looks hung while another client defragments it.
+    if matches!(m.state, MemberState::Hung | MemberState::Starting | MemberState::NoLeader) {
+        return Some(sentence!("{} still runs ({}) and may recover: read its log first", m, m.state.label()));
+    }
+    if may_be_healthy_voter(m) {
+        return Some(sentence!("{} does not respond to this host, but may be healthy", m));
+    }
+    None
 }
 
 fn describe_quorum(view: &ClusterView) -> String {
@@ -169,28 +162,95 @@ fn describe_quorum(view: &ClusterView) -> String {
     )
 }
 
-/// The methods that return a text return the effect of their steps.
+/// Changes the view as the real step will change the cluster.
+fn simulate(view: &mut ClusterView, change: &MemberChange) {
+    match change {
+        MemberChange::AddLearner { peer_urls } | MemberChange::AddVoter { peer_urls } => {
+            if member_at(view, peer_urls).is_none() {
+                view.members.push(MemberView {
+                    peer_urls: peer_urls.iter().map(|url| url.as_str().into()).collect(),
+                    learner: matches!(change, MemberChange::AddLearner { .. }),
+                    listed: true,
+                    ..MemberView::default()
+                });
+            }
+        }
+        MemberChange::PromoteLearner { peer_urls } => {
+            if let Some(learner) = member_at_mut(view, peer_urls) {
+                learner.learner = false;
+            }
+        }
+        MemberChange::UpdateMember { member, .. } => {
+            // Its peers cannot reach it until it listens at the new URL.
+            if view.voter_count() > 1
+                && let Some(updated) = view.members.iter_mut().find(|m| m.id == Some(*member))
+            {
+                updated.state = MemberState::Unreachable;
+            }
+        }
+        MemberChange::RemoveMember { member } => view.members.retain(|m| m.id != Some(*member)),
+    }
+}
+
+fn member_at_mut<'a>(view: &'a mut ClusterView, peer_urls: &[String]) -> Option<&'a mut MemberView> {
+    view.members.iter_mut().find(|m| is_listed_at(m, peer_urls))
+}
+
+/// Returns whether an earlier run has added `m` for this request. A member has no name before its first start.
+fn is_added_earlier(m: &MemberView, name: &str, role: JoinAs) -> bool {
+    match role {
+        JoinAs::Voter => !m.learner && m.name.is_empty(),
+        JoinAs::Learner | JoinAs::LearnerThenVoter => {
+            m.learner && (m.name.is_empty() || m.name.raw() == name)
+        }
+    }
+}
+
+/// A method that returns a sentence describes the effect of its steps.
 impl MemberPlanner<'_, '_> {
-    /// `apply` does to the expected members what the step does to the real ones.
-    fn step(
-        &mut self,
-        change: MemberChange,
-        name: &str,
-        arguments: &str,
-        apply: impl FnOnce(&mut Vec<MemberView>),
-    ) {
+    fn plan_steps(&mut self, request: &MemberRequest) -> Result<Sentence, PlanError> {
+        let view = &self.builder.input.view;
+        match request {
+            MemberRequest::Add { new, stays_learner: true } => Ok(self.add(new, JoinAs::Learner)),
+            MemberRequest::Add { new, stays_learner: false } => Ok(self.add(new, JoinAs::LearnerThenVoter)),
+            MemberRequest::AddVoter { new } => Ok(self.add(new, JoinAs::Voter)),
+            MemberRequest::Promote { member } => {
+                let m = find_member(view, *member)?;
+                self.promote(&m.full_label(), &NewMember::from_view(m).peer_urls);
+                let state = LearnerState::new(view, m);
+                Ok(sentence!("The learner becomes a voter when it has caught up ({}).", state.describe()))
+            }
+            MemberRequest::Update { member, peer_urls } => {
+                let m = find_member(view, *member)?;
+                Ok(self.update(*member, m, peer_urls))
+            }
+            MemberRequest::Remove { member, .. } => {
+                let m = find_member(view, *member)?;
+                self.remove(*member, m);
+                if has_started(m) {
+                    Ok("The member leaves the cluster, and its process stops.".into())
+                } else {
+                    Ok("The member has never joined. It is removed from the member list.".into())
+                }
+            }
+            MemberRequest::Replace { member, new, .. } => self.replace(*member, new),
+        }
+    }
+
+    /// Adds a step with its check. `arguments` follow `etcdctl member`.
+    fn step(&mut self, change: MemberChange, name: &str, arguments: &str) {
         let title = sentence!("{} {}", change.label(), self.builder.input.view.named_as(name));
         // After a blocked step the expected cluster means nothing.
         if self.builder.plan.blocking_checks().next().is_none() {
             let condition = check_before(self.builder.plan.cluster, &self.expected, &change);
             self.builder.require(condition, sentence!("{} keeps the quorum", &title));
         }
+        simulate(&mut self.expected, &change);
         let etcdctl = self.builder.input.view.connection.etcdctl(&format!("member {arguments}"));
-        self.builder.step(StepAction::Member { change }, title, etcdctl);
-        apply(&mut self.expected.members);
-        if let Some(step) = self.builder.plan.steps.last_mut() {
-            step.note = Some(format!("then {}", describe_quorum(&self.expected)));
-        }
+        self.builder.plan.steps.push(Step {
+            note: Some(format!("then {}", describe_quorum(&self.expected))),
+            ..Step::new(StepAction::Member { change }, title, etcdctl)
+        });
     }
 
     /// Without this step the cluster would have no leader until the election timeout.
@@ -200,6 +260,7 @@ impl MemberPlanner<'_, '_> {
             return;
         }
         let others = view.voters().filter(|m| m.id != Some(from) && check_member(view, m) == Condition::Met);
+        // The best voter has the data of the majority. Then distance counts, and then latency.
         let best =
             others.min_by_key(|m| (self.builder.has_different_data(m), is_far(view, m, from), m.latency));
         if let Some(to) = best.and_then(|m| m.id) {
@@ -210,21 +271,14 @@ impl MemberPlanner<'_, '_> {
 
     fn remove(&mut self, member: MemberId, m: &MemberView) {
         self.move_leader_away(member);
-        self.step(
-            MemberChange::RemoveMember { member },
-            &m.full_label(),
-            &format!("remove {member}"),
-            |members| {
-                members.retain(|other| other.id != m.id);
-            },
-        );
+        self.step(MemberChange::RemoveMember { member }, &m.full_label(), &format!("remove {member}"));
         let builder = &mut *self.builder;
         builder.plan.confirm_name = member_confirmation_name(member, m);
         builder.plan.confirm_reason = Some("a removed member cannot come back with its data".into());
         if let Some(warning) = removal_warning(m) {
             builder.warn(warning);
         }
-        builder.stop_check(m);
+        builder.check_old_member(m);
         if m.is_voter() && self.expected.voter_count() == 1 && !builder.has_new_snapshot() {
             builder.warn("one voter is left, with the only copy of the data: save a snapshot first");
         }
@@ -242,13 +296,8 @@ impl MemberPlanner<'_, '_> {
         let urls = shell_quoted(&peer_urls.join(","));
         self.url_checks(peer_urls);
         self.move_leader_away(member);
-        let has_peers = self.expected.voter_count() > 1;
         let change = MemberChange::UpdateMember { member, peer_urls: peer_urls.to_vec() };
-        self.step(change, &m.full_label(), &format!("update {member} --peer-urls={urls}"), |members| {
-            if let Some(updated) = members.iter_mut().find(|other| has_peers && other.id == m.id) {
-                updated.state = MemberState::Unreachable;
-            }
-        });
+        self.step(change, &m.full_label(), &format!("update {member} --peer-urls={urls}"));
         self.builder.plan.confirm_name = member_confirmation_name(member, m);
         self.builder.plan.confirm_reason =
             Some(sentence!("{} can be cut off until it listens at the new URL", m));
@@ -264,35 +313,40 @@ impl MemberPlanner<'_, '_> {
     }
 
     fn replace(&mut self, member: MemberId, new: &NewMember) -> Result<Sentence, PlanError> {
-        let view = &self.builder.input.view;
-        let first = match (listed(view, member), member_at(view, &new.peer_urls)) {
-            // The learner may be the new member of a replacement that another host has started.
-            (Some(m), _) if m.learner => {
-                let reason = sentence!("{} is a learner: promote it, or remove it", m);
-                return Err(PlanError::Impossible(reason.into()));
-            }
-            (Some(m), _) => {
-                self.remove(member, m);
-                "Removes the old member."
-            }
-            (None, Some(MemberView { learner: false, id: Some(id), .. })) => {
-                let reason = format!(
-                    "member {member} was removed, and voter {id} has the new peer URL: to replace that \
-                     one, name it by its id"
-                );
-                return Err(PlanError::Impossible(reason.into()));
-            }
-            (None, _) => "The old member is already removed.",
-        };
+        let removal = self.ensure_removed(member, new)?;
         // A repeated command must not confirm the removal of the new member, which can have the same name.
         self.builder.plan.confirm_name = member.to_string();
-        Ok(sentence!("{first} {}", self.add(new, JoinAs::LearnerThenVoter)))
+        let addition = self.add(new, JoinAs::LearnerThenVoter);
+        Ok(sentence!("{removal} {}", addition))
+    }
+
+    fn ensure_removed(&mut self, member: MemberId, new: &NewMember) -> Result<&'static str, PlanError> {
+        let view = &self.builder.input.view;
+        if let Some(old) = listed(view, member) {
+            // The learner may be the new member of a replacement that another host has started.
+            if old.learner {
+                let reason = sentence!("{} is a learner: promote it, or remove it", old);
+                return Err(PlanError::Impossible(reason.into()));
+            }
+            self.remove(member, old);
+            return Ok("Removes the old member.");
+        }
+        if let Some(owner) = member_at(view, &new.peer_urls)
+            && !owner.learner
+            && let Some(id) = owner.id
+        {
+            let reason = format!(
+                "member {member} was removed, and voter {id} has the new peer URL: to replace that \
+                 one, name it by its id"
+            );
+            return Err(PlanError::Impossible(reason.into()));
+        }
+        Ok("The old member is already removed.")
     }
 
     /// If the addition is the only step, a resumed plan keeps it until the member has started.
     /// It then sends nothing, and the user gets the instructions again.
     fn ensure_added(&mut self, new: &NewMember, role: JoinAs) {
-        let is_learner = role != JoinAs::Voter;
         let is_only_step = role != JoinAs::LearnerThenVoter;
         let NewMember { name, peer_urls } = new;
         if !is_plain_name(name) {
@@ -300,13 +354,9 @@ impl MemberPlanner<'_, '_> {
             self.builder.block("the new member needs a name", next);
         }
         self.url_checks(peer_urls);
-        let existing = member_at(&self.expected, peer_urls);
-        let is_meant = existing.is_some_and(|m| {
-            m.learner == is_learner && (m.name.is_empty() || is_learner && m.name.raw() == name)
-        });
-        match existing {
-            Some(other) if !is_meant => {
-                let refusal = url_is_taken(&self.expected, other);
+        match member_at(&self.expected, peer_urls) {
+            Some(other) if !is_added_earlier(other, name, role) => {
+                let refusal = refuse_taken_url(&self.expected, other);
                 self.builder.block(refusal.reason, refusal.next);
                 self.add_step(new, role);
             }
@@ -338,49 +388,50 @@ impl MemberPlanner<'_, '_> {
         effect.into()
     }
 
-    fn add_step(&mut self, NewMember { name, peer_urls }: &NewMember, role: JoinAs) {
-        let is_learner = role != JoinAs::Voter;
-        let urls = shell_quoted(&peer_urls.join(","));
-        let namesake = self.expected.members.iter().find(|m| m.listed && m.name.raw() == name);
-        if let Some(other) = namesake
-            && is_plain_name(name)
-            && namesake != member_at(&self.expected, peer_urls)
-        {
-            let next = if other.state.is_healthy() || other.learner {
-                "choose another name".into()
-            } else {
-                let replace =
-                    Means::Etcdtop(format!("member replace {} --peer-urls={urls}", other.argument()));
-                let text = "if the new member takes its place, replace it";
-                self.expected.installation().repair_step(Procedure::Replace, text, replace)
-            };
-            self.builder.block(format!("another member has the name {name}"), next);
-        }
-        let added = member_at(&self.expected, peer_urls).is_none().then(|| MemberView {
-            peer_urls: peer_urls.iter().map(|url| url.as_str().into()).collect(),
-            learner: is_learner,
-            listed: true,
-            ..MemberView::default()
-        });
-        let (change, flag) = if is_learner {
-            (MemberChange::AddLearner { peer_urls: peer_urls.clone() }, " --learner")
+    fn add_step(&mut self, new: &NewMember, role: JoinAs) {
+        self.check_name_is_free(new);
+        let name = shell_quoted(&new.name);
+        let urls = shell_quoted(&new.peer_urls.join(","));
+        let peer_urls = new.peer_urls.clone();
+        if role == JoinAs::Voter {
+            let arguments = format!("add {name} --peer-urls={urls}");
+            self.step(MemberChange::AddVoter { peer_urls }, &new.name, &arguments);
         } else {
-            (MemberChange::AddVoter { peer_urls: peer_urls.clone() }, "")
+            let arguments = format!("add {name} --learner --peer-urls={urls}");
+            self.step(MemberChange::AddLearner { peer_urls }, &new.name, &arguments);
+        }
+    }
+
+    fn check_name_is_free(&mut self, new: &NewMember) {
+        let NewMember { name, peer_urls } = new;
+        let Some(other) = self.expected.members.iter().find(|m| m.listed && m.name.raw() == name) else {
+            return;
         };
-        let arguments = format!("add {}{flag} --peer-urls={urls}", shell_quoted(name));
-        self.step(change, name, &arguments, |members| members.extend(added));
+        // `ensure_added` reports an invalid name, and a member at the same URL.
+        if !is_plain_name(name) || member_at(&self.expected, peer_urls) == Some(other) {
+            return;
+        }
+        let next = if other.state.is_healthy() || other.learner {
+            "choose another name".into()
+        } else {
+            let urls = shell_quoted(&peer_urls.join(","));
+            let replace = Means::Etcdtop(format!("member replace {} --peer-urls={urls}", other.argument()));
+            let text = "if the new member takes its place, replace it";
+            self.expected.installation().repair_step(Procedure::Replace, text, replace)
+        };
+        self.builder.block(format!("another member has the name {name}"), next);
     }
 
     fn promote(&mut self, name: &str, peer_urls: &[String]) {
-        let learner = member_at(&self.expected, peer_urls);
-        let Some(index) = self.expected.members.iter().position(|m| Some(m) == learner) else { return };
-        // The engine waits until this is true.
-        let learner = &mut self.expected.members[index];
+        let Some(learner) = member_at_mut(&mut self.expected, peer_urls) else { return };
+        // The engine waits until the learner is healthy and has caught up.
         learner.state = MemberState::Ok;
         learner.lag = Some(0);
-        let id = learner.id.map_or_else(|| "ID".to_owned(), |id| id.to_string());
-        let change = MemberChange::PromoteLearner { peer_urls: peer_urls.to_vec() };
-        self.step(change, name, &format!("promote {id}"), |members| members[index].learner = false);
+        let arguments = match learner.id {
+            Some(id) => format!("promote {id}"),
+            None => "promote ID".to_owned(),
+        };
+        self.step(MemberChange::PromoteLearner { peer_urls: peer_urls.to_vec() }, name, &arguments);
         let voters = self.expected.voter_count();
         if voters.is_multiple_of(2) {
             self.builder.add_consequence(format!(
@@ -398,16 +449,20 @@ impl MemberPlanner<'_, '_> {
     }
 
     fn url_checks(&mut self, peer_urls: &[String]) {
-        let known = self.builder.input.view.members.iter().flat_map(|m| &m.peer_urls).collect_vec();
-        if peer_urls.is_empty()
-            || !peer_urls.iter().all(|url| is_peer_url(url))
-            || !peer_urls.iter().all_unique()
-        {
+        let are_valid = peer_urls.iter().all(|url| is_peer_url(url)) && peer_urls.iter().all_unique();
+        if peer_urls.is_empty() || !are_valid {
             self.builder.block("the peer URL is not valid", "write https://HOST:PORT or http://HOST:PORT");
-        } else if peer_urls.iter().any(|url| known.iter().all(|other| has_tls(other.raw()) != has_tls(url))) {
+            return;
+        }
+        let view = &self.builder.input.view;
+        if peer_urls.iter().any(|url| !is_scheme_in_use(view, url)) {
             self.builder.warn("no member has a peer URL with this scheme: check http and https");
         }
     }
+}
+
+fn is_scheme_in_use(view: &ClusterView, url: &str) -> bool {
+    view.members.iter().flat_map(|m| &m.peer_urls).any(|known| has_tls(known.raw()) == has_tls(url))
 }
 
 fn has_tls(url: &str) -> bool {
@@ -444,6 +499,7 @@ fn may_have_changed_members(s: &PastStep) -> bool {
         && !matches!(s.end, Some(StepOutcome::Failed(_) | StepOutcome::Skipped(_)))
 }
 
+/// Returns whether a later operation has made it needless to resume `past`.
 pub fn is_superseded(past: &PastOperation, later: &[PastOperation], request: &MemberRequest) -> bool {
     let MemberRequest::Replace { member, new, .. } = request else { return past.is_repeated(later) };
     let mut done = past.same_cluster(later).filter(|later| later.end == Some(OperationOutcome::Done));
@@ -457,6 +513,7 @@ pub fn is_superseded(past: &PastOperation, later: &[PastOperation], request: &Me
     })
 }
 
+/// Returns the request that resumes an interrupted operation.
 pub fn remaining(view: &ClusterView, request: MemberRequest) -> Result<PlanRequest, PlanError> {
     match finished_reason(&request, view) {
         Some(reason) => Err(PlanError::NothingToDo(reason)),

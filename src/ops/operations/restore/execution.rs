@@ -156,7 +156,7 @@ impl<'a> RestoreRun<'a> {
     /// Records that the user has seen the result.
     pub fn finish(self) -> io::Result<()> {
         self.directory.finish()?;
-        if self.restore.request.survivor.is_some() {
+        if self.restore.request.is_recovery() {
             Survivor::remove_link(&self.directory)?;
         }
         Ok(())
@@ -191,7 +191,7 @@ fn start_entry(restore: &MemberRestore) -> RestoreEntry {
     RestoreEntry::Started(RestoreStart {
         at: Timestamp::now(),
         by: current_user(&env),
-        arguments: if restore.request.survivor.is_some() {
+        arguments: if restore.request.is_recovery() {
             let named_wal = restore.request.wal_dir.as_deref();
             let wal = named_wal.map(|path| format!(" --wal-dir={}", quoted_path(&resolve(path))));
             format!(
@@ -203,7 +203,7 @@ fn start_entry(restore: &MemberRestore) -> RestoreEntry {
             restore.arguments_for(&restore.name)
         },
         other_members: others.map(|name| (name.clone(), restore.arguments_for(name))).collect(),
-        is_recovery: restore.request.survivor.is_some(),
+        is_recovery: restore.request.is_recovery(),
         cluster_id: Some(restore.cluster_id()),
     })
 }

@@ -1,5 +1,18 @@
 //! Tells the new cluster from the old one, and checks its data. A leader alone proves nothing: the old
 //! cluster can still run, and a member without data starts an empty one.
+//!
+//! The cluster that responds is the new one if one of these is true:
+//! 1. It has another cluster id than the old one.
+//! 2. Its raft index is lower than that of the old cluster. If that is unknown, the index in the snapshot
+//!    counts. If both are unknown, it is enough that at most one old voter is left.
+//! 3. Its revision is lower than that of the old cluster.
+//! 4. The old cluster was below the revision of the chosen data, and this one has reached it.
+//!
+//! The new cluster must have at least the revision of the chosen data, and no other writes.
+//!
+//! Example: the old cluster had raft index 9,000, and the snapshot has revision 500. With the same id, index 15
+//! and revision 500, the restore has worked. With index 15 and revision 1, etcd has started without its data,
+//! which is an error.
 
 use std::time::Duration;
 
@@ -44,18 +57,33 @@ impl ExpectedCluster {
         }
     }
 
-    /// A restore can keep all ids, but starts the raft index again.
+    /// Applies the four rules of this file.
     fn is_new(&self, view: &ClusterView, status: &MemberStatus) -> bool {
-        let kept = view.voters().filter(|m| m.id.is_some_and(|id| self.old_voters.contains(&id))).count();
-        // An old cluster that had started empty has a low raft index too.
-        // One member of several may only have lagged.
-        let was_behind = self.old_revision.is_some_and(|old| old < self.revision)
-            && (self.had_quorum || self.old_voters.len() <= 1);
-        let index = self.old_index.or(self.snapshot_index);
-        self.old_id.is_some_and(|id| id != status.cluster_id)
-            || index.map_or(kept <= 1, |index| status.raft_index < index)
-            || Some(status.revision) < self.old_revision
-            || was_behind && self.old_id.is_some() && status.revision >= self.revision
+        let has_other_id = self.old_id.is_some_and(|old| old != status.cluster_id);
+        let has_lower_revision = self.old_revision.is_some_and(|old| status.revision < old);
+        has_other_id
+            || self.has_new_raft_log(view, status)
+            || has_lower_revision
+            || self.has_regained_data(status)
+    }
+
+    /// A restore can keep all ids, but starts the raft index again.
+    fn has_new_raft_log(&self, view: &ClusterView, status: &MemberStatus) -> bool {
+        if let Some(old_index) = self.old_index.or(self.snapshot_index) {
+            return status.raft_index < old_index;
+        }
+        let old_voters_left = view.voters().filter_map(|m| m.id).filter(|id| self.old_voters.contains(id));
+        old_voters_left.count() <= 1
+    }
+
+    /// An old cluster that had started empty has a low raft index too, so only its revision shows the change.
+    fn has_regained_data(&self, status: &MemberStatus) -> bool {
+        let (Some(_), Some(old_revision)) = (self.old_id, self.old_revision) else { return false };
+        // Without a quorum, the member that has responded may only have had a lag.
+        if !self.had_quorum && self.old_voters.len() > 1 {
+            return false;
+        }
+        old_revision < self.revision && status.revision >= self.revision
     }
 
     /// Returns the status of a member of the new cluster, or `None` if that cluster does not run yet.

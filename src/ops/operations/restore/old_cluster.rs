@@ -1,5 +1,19 @@
-//! Compares the snapshot with the cluster that it replaces: the old data directory, and what etcdtop
-//! remembers of this host.
+//! Warns if the snapshot may be of another cluster than the one that it replaces. It never blocks.
+//!
+//! The old cluster is known from the old data directory, and from what etcdtop remembers of this host.
+//! The first row that applies decides:
+//!
+//! | the snapshot and the old cluster | result |
+//! |---|---|
+//! | have different writes at one revision | warning |
+//! | share no peer URL, and the old db has some | warning |
+//! | have the same writes at their common revisions | pass |
+//! | have different ids | warning |
+//! | have no revision in common, and the old db has keys | warning |
+//! | cannot be compared, because the old db is missing, damaged or empty | no message |
+//!
+//! Example: the user restores the same snapshot a second time. The first restore has changed the cluster id,
+//! but the writes are the same, so the check passes.
 
 use itertools::Itertools;
 
@@ -20,9 +34,16 @@ use crate::snapshot::{
 struct OldCluster {
     members: Vec<MemberRecord>,
     wal_ids: Option<(ClusterId, MemberId)>,
-    /// Newest revision of the old db, and how its history compares with that of the snapshot.
-    history: Option<(Revision, HistoryComparison)>,
+    history: Option<OldHistory>,
     remembered: Option<ClusterRecord>,
+}
+
+/// The writes in the old db.
+#[derive(Clone, Copy)]
+struct OldHistory {
+    newest_revision: Revision,
+    /// How they compare with the writes in the snapshot.
+    comparison: HistoryComparison,
 }
 
 impl OldCluster {
@@ -54,11 +75,20 @@ impl OldCluster {
         };
         if is_same { None } else { Some(id) }
     }
+
+    /// Returns false if the old peer URLs are unknown.
+    fn has_only_other_urls(&self, restore: &MemberRestore) -> bool {
+        let old_urls = self.members.iter().flat_map(|m| &m.peer_urls).collect_vec();
+        let mut saved_urls = restore.former_members.iter().flat_map(|m| &m.peer_urls);
+        !old_urls.is_empty() && !saved_urls.any(|url| old_urls.contains(&url))
+    }
 }
 
-fn compare(restore: &MemberRestore, db: &Snapshot) -> Option<(Revision, HistoryComparison)> {
-    let revision = newest_revision(db).ok().filter(|revision| revision.0 > 0)?;
-    Some((revision, compare_history(&restore.snapshot, db).ok()?))
+/// Returns `None` for an old db that is empty or damaged.
+fn compare(restore: &MemberRestore, db: &Snapshot) -> Option<OldHistory> {
+    let newest_revision = newest_revision(db).ok().filter(|revision| revision.0 > 0)?;
+    let comparison = compare_history(&restore.snapshot, db).ok()?;
+    Some(OldHistory { newest_revision, comparison })
 }
 
 impl RestoreChecks {
@@ -66,32 +96,40 @@ impl RestoreChecks {
     /// peer URLs.
     pub(super) fn check_same_cluster(&mut self, restore: &MemberRestore) {
         let old = OldCluster::read(restore);
-        let urls = old.members.iter().flat_map(|member| &member.peer_urls).collect_vec();
-        let has_url = restore.former_members.iter().flat_map(|m| &m.peer_urls).any(|url| urls.contains(&url));
-        let reason = match (old.history, old.other_id(restore)) {
-            (Some((_, HistoryComparison::DiffersAt(revision))), _) => format!(
+        if let Some(history) = old.history
+            && let HistoryComparison::DiffersAt(revision) = history.comparison
+        {
+            return self.warn_of_other_cluster(&format!(
                 "it differs from the old data at revision {}. An earlier restore or a loss of data has the \
                  same effect",
                 format_revision(revision)
-            ),
-            _ if !urls.is_empty() && !has_url => "it shares no peer URL with the old data".into(),
-            (Some((revision, HistoryComparison::Same)), _) => {
-                let revision = format_revision(revision);
-                return self.pass(format!(
-                    "the old data has the same history as the snapshot, and ends at revision {revision}"
-                ));
-            }
-            (_, Some(id)) => {
-                format!(
-                    "this host belonged to the cluster {id}, and the snapshot has another id. An earlier \
-                     restore has the same effect"
-                )
-            }
-            (Some(_), None) => {
-                "it has no revision in common with the old data, so they cannot be compared".into()
-            }
-            (None, None) => return,
-        };
+            ));
+        }
+        if old.has_only_other_urls(restore) {
+            return self.warn_of_other_cluster("it shares no peer URL with the old data");
+        }
+        if let Some(history) = old.history
+            && history.comparison == HistoryComparison::Same
+        {
+            let revision = format_revision(history.newest_revision);
+            return self.pass(format!(
+                "the old data has the same history as the snapshot, and ends at revision {revision}"
+            ));
+        }
+        if let Some(id) = old.other_id(restore) {
+            return self.warn_of_other_cluster(&format!(
+                "this host belonged to the cluster {id}, and the snapshot has another id. An earlier \
+                 restore has the same effect"
+            ));
+        }
+        if old.history.is_some() {
+            self.warn_of_other_cluster(
+                "it has no revision in common with the old data, so they cannot be compared",
+            );
+        }
+    }
+
+    fn warn_of_other_cluster(&mut self, reason: &str) {
         self.warn(format!(
             "the snapshot may be of another cluster: {reason}. Check that this is the right file"
         ));

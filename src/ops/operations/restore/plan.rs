@@ -25,14 +25,20 @@ impl RestoreAction {
         let moves_pods = restore.request.moves_pods;
         let starts =
             moves_pods && (restore.stage < RestoreStage::Finished || restore.request.pods.has_stopped_pods());
-        let steps = [
-            (Self::Prepare, restore.stage == RestoreStage::NotPrepared),
-            (Self::StopPods, replaces && moves_pods),
-            (Self::Replace, replaces),
-            (Self::StartEtcd, starts),
-            (Self::StartOtherPods, starts),
-        ];
-        steps.into_iter().filter_map(|(step, is_needed)| is_needed.then_some(step)).collect()
+        let mut steps = Vec::new();
+        if restore.stage == RestoreStage::NotPrepared {
+            steps.push(Self::Prepare);
+        }
+        if replaces && moves_pods {
+            steps.push(Self::StopPods);
+        }
+        if replaces {
+            steps.push(Self::Replace);
+        }
+        if starts {
+            steps.extend([Self::StartEtcd, Self::StartOtherPods]);
+        }
+        steps
     }
 
     /// Returns the line of the step in the plan and the journal.

@@ -1,10 +1,24 @@
 //! Compares a restore with the repair that loses least.
 //! This runs before the confirmation, and again before each step.
+//!
+//! The rule:
+//! 1. `diagnose::repair::check_new_cluster` gets the files of this host and the answers of the other members.
+//!    Each of its objections blocks the restore or warns, by its kind.
+//! 2. `recover quorum` is also blocked if etcd runs as the only member, with an undamaged WAL. It always has a
+//!    warning. Neither applies after an earlier run has moved the old data aside.
+//! 3. If the old cluster is back and this member still has its old data, the static pods that an earlier run
+//!    has stopped are started again. After any other objection they stay stopped.
+//!
+//! Example: `recover quorum` has stopped the pods of m1, and was killed. Then m2 and m3 return. The next run is
+//! blocked, and moves the manifests of m1 back.
 
 use std::io;
 use std::sync::{MutexGuard, PoisonError};
 
+use jiff::Timestamp;
+
 use super::check_list::RestoreChecks;
+use super::survivor::Survivor;
 use super::target::MemberRestore;
 use super::wal::has_data_dir;
 use crate::advice::copy_table::CopyRow;
@@ -33,16 +47,29 @@ impl RestoreChecks {
     pub(super) async fn check_cluster(&mut self, restore: &MemberRestore) {
         let RepairCheck { objections, copies } = restore.check_repair().await;
         self.copies = copies;
-        for objection in objections {
-            let blocks = objection.kind.is_blocking();
-            self.has_quorum_warning |= objection.kind == ObjectionKind::QuorumWarning;
-            self.objection = self.objection.or(blocks.then_some(objection.kind));
-            let refusal = restore.describe(&objection);
-            self.block_or_warn(blocks, refusal.reason, refusal.next);
+        for objection in &objections {
+            self.add_objection(restore, objection);
         }
-        let Some(survivor) = restore.request.survivor.as_ref().filter(|survivor| !survivor.is_resumed) else {
-            return;
-        };
+        if let Some(survivor) = &restore.request.survivor
+            && !survivor.is_resumed
+        {
+            self.check_recovery(restore, survivor);
+        }
+    }
+
+    fn add_objection(&mut self, restore: &MemberRestore, objection: &Objection) {
+        let kind = objection.kind;
+        if kind == ObjectionKind::QuorumWarning {
+            self.has_quorum_warning = true;
+        }
+        if kind.is_blocking() && self.objection.is_none() {
+            self.objection = Some(kind);
+        }
+        let refusal = restore.describe(objection);
+        self.block_or_warn(kind.is_blocking(), refusal.reason, refusal.next);
+    }
+
+    fn check_recovery(&mut self, restore: &MemberRestore, survivor: &Survivor) {
         let is_running =
             restore.data.is_database_open().unwrap_or(false) && survivor.data.wal_damage.is_none();
         if is_running && survivor.member_count == 1 {
@@ -51,7 +78,7 @@ impl RestoreChecks {
                 NextStep::shell("find the cause", restore.request.connection.etcdtop("diagnose")),
             );
         }
-        // `--yes` never confirms a recovery.
+        // `--yes` confirms no plan with a warning, and must never confirm a recovery.
         if self.first(CheckResult::Warn).is_none() {
             self.warn("writes that this db does not have are lost for good");
         }
@@ -72,7 +99,7 @@ impl MemberRestore {
         let mut evidence = self.collect_evidence().await;
         evidence.unread_copies.retain(|copy| resolve(&copy.path) != self.file);
         let request = ClusterRequest {
-            is_recovery: self.request.survivor.is_some(),
+            is_recovery: self.request.is_recovery(),
             revision: self.status.revision.max(Revision(1)),
             name: &self.name,
             members: &self.members,
@@ -86,17 +113,18 @@ impl MemberRestore {
         }
         let mut copies = list_copies(&evidence);
         if !request.is_recovery {
-            let taken_at = self
-                .metadata
-                .as_ref()
-                .map(|metadata| metadata.taken_at)
-                .or_else(|| self.file.metadata().ok()?.modified().ok()?.try_into().ok());
             let chosen = CopyRow::new(quoted_path(&self.file), Some(request.revision), "chosen");
-            let keys = copies.iter().find(|row| row.place == chosen.place).and_then(|row| row.keys);
-            copies.retain(|row| row.place != chosen.place);
-            copies.insert(0, CopyRow { keys, ..chosen.written_at(taken_at, evidence.read_at) });
+            put_first(&mut copies, chosen.written_at(self.snapshot_time(), evidence.read_at));
         }
         RepairCheck { objections, copies }
+    }
+
+    fn snapshot_time(&self) -> Option<Timestamp> {
+        if let Some(metadata) = &self.metadata {
+            return Some(metadata.taken_at);
+        }
+        let modified_at = self.file.metadata().ok()?.modified().ok()?;
+        Timestamp::try_from(modified_at).ok()
     }
 
     /// Returns the voters of the snapshot that share no peer URL with the new cluster, unless it has only one
@@ -127,10 +155,11 @@ impl MemberRestore {
         let setup = setups.iter().find(|setup| has_data_dir(setup, &self.data.path));
         let container = if setup.is_none() { container_with_data(&host, &self.data.path) } else { None };
         let setup = setup.or(container.as_ref());
+        // etcdtop remembers only the first etcd of a host.
         let is_first =
             container.is_none() && setups.first().is_none_or(|first| has_data_dir(first, &self.data.path));
         let mut memory = options.memory(is_first);
-        if self.request.survivor.is_none() {
+        if !self.request.is_recovery() {
             memory.snapshot_directories.push(directory_of(&self.file).into());
         }
         // The report is about the old data.
@@ -167,12 +196,12 @@ impl MemberRestore {
     fn undo_stop(&self, objection: ObjectionKind) -> io::Result<bool> {
         let pods = &self.request.pods;
         let has_old_data = self.has_old_data() && self.data.member().is_dir();
-        let can_undo = objection == ObjectionKind::ClusterIsBack && has_old_data && pods.has_stopped_pods();
-        if can_undo {
-            pods.start(&[ETCD])?;
-            pods.start(&MANIFESTS)?;
+        if objection != ObjectionKind::ClusterIsBack || !has_old_data || !pods.has_stopped_pods() {
+            return Ok(false);
         }
-        Ok(can_undo)
+        pods.start(&[ETCD])?;
+        pods.start(&MANIFESTS)?;
+        Ok(true)
     }
 
     /// Returns the end of a refusal: what has become of the stopped pods.
@@ -188,4 +217,11 @@ impl MemberRestore {
             Err(e) => format!("The stopped pods cannot be started ({e}). Run: {}", pods.start_command()),
         })
     }
+}
+
+/// Replaces the row of the same file, and keeps its number of keys.
+fn put_first(copies: &mut Vec<CopyRow>, chosen: CopyRow) {
+    let keys = copies.iter().find(|row| row.place == chosen.place).and_then(|row| row.keys);
+    copies.retain(|row| row.place != chosen.place);
+    copies.insert(0, CopyRow { keys, ..chosen });
 }

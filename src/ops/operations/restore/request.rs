@@ -38,6 +38,13 @@ pub struct RestoreRequest {
     pub installation: Option<InstallationKind>,
 }
 
+impl RestoreRequest {
+    /// Returns whether this is `recover quorum`, which restores the member's own db in place of a snapshot.
+    pub(super) const fn is_recovery(&self) -> bool {
+        self.survivor.is_some()
+    }
+}
+
 /// The cluster token contains the whole id.
 /// So members with different data or revisions can never form one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

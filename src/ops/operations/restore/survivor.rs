@@ -3,6 +3,15 @@
 //! etcd's `--force-new-cluster` keeps the cluster id, so old members that return can disturb the new cluster.
 //! It also acts again at each start until it is removed from the settings.
 //! A restore has neither problem, and raises the revision for Kubernetes.
+//!
+//! This file decides which member of the db belongs to this host. The first of these that is known counts:
+//! 1. the member that has the name and a peer URL of etcd's settings;
+//! 2. the member id in the WAL. If the db lacks that id, the member was removed, and the recovery is refused;
+//! 3. the member with the name in `--name`, or without that flag, the name from the last restore;
+//! 4. the only member.
+//!
+//! Example: the disk of this host is a copy of that of m1, and etcd's settings are those of m2. The survivor
+//! is m2, although the WAL has the id of m1.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -16,7 +25,7 @@ use crate::host::{DataReader, EtcdSetup, is_same_file};
 use crate::model::host::local_etcd::DataReport;
 use crate::model::membership::MemberRecord;
 use crate::model::text::shell_quoted;
-use crate::model::{ConnectionFlags, UntrustedText};
+use crate::model::{ConnectionFlags, MemberId, UntrustedText};
 use crate::ops::plan::conditions::Refusal;
 use crate::os::files;
 use crate::snapshot::{Snapshot, SnapshotError, read_wal_ids, stored_members};
@@ -64,35 +73,17 @@ impl Survivor {
         setup: Option<&EtcdSetup>,
         name: Option<&str>,
     ) -> Result<Self, Refusal> {
-        let link = data.path.join(LINK);
-        let last_restore = data.last_restore();
-        let is_replaced =
-            last_restore.as_ref().is_some_and(|(id, _)| data.stage(id) == RestoreStage::Replaced);
-        let has_other_db = link
-            .metadata()
-            .is_ok_and(|old| !data.database().metadata().is_ok_and(|db| is_same_file(&old, &db)));
-        let is_resumed = has_other_db && (is_replaced || !data.member().is_dir());
-        let file = if is_resumed { link } else { data.database() };
-        let mut others = read_members(&file).map_err(|e| refuse_db(&e))?;
+        let is_resumed = is_old_db_moved_aside(data);
+        let file = if is_resumed { data.path.join(LINK) } else { data.database() };
+        let mut members = read_members(&file).map_err(|e| refuse_db(&e))?;
+        let member_count = members.len();
         let report = if is_resumed { DataReport::default() } else { DataReader::default().read(&file, wal) };
 
-        let name = name.or(last_restore.as_ref().map(|(_, name)| name.as_str()));
-        let wal_id = if is_resumed { None } else { read_wal_ids(wal).map(|(_, id)| id) };
-        // After a restore, a separate WAL directory can still have the old ids.
-        let wal_id = wal_id.filter(|id| last_restore.is_none() || others.iter().any(|m| m.id == *id));
-        let names = others.iter().map(|m| &m.name).join(", ");
-        // The disk can be a copy of that of another member.
-        let configured = setup.and_then(|setup| setup.configured_member(&others, wal_id)).map(|m| m.id);
-        let position = if let Some(id) = configured.or(wal_id) {
-            others.iter().position(|m| m.id == id).ok_or_else(|| refuse_removed_member(&names))?
-        } else {
-            let by_name = others.iter().position(|m| Some(m.name.raw()) == name);
-            by_name
-                .or((others.len() == 1).then_some(0))
-                .ok_or(format!("name the member of this host with --name: {names}"))?
-        };
-        let member_count = others.len();
-        let member = others.remove(position);
+        let wal_id = if is_resumed { None } else { read_member_id(data, wal, &members) };
+        let restored_name = data.last_restore().map(|(_, name)| name);
+        let position = find_own_member(&members, setup, wal_id, name.or(restored_name.as_deref()))?;
+        let member = members.remove(position);
+        let mut others = members;
         // A member that was never started has no data, and its URL may be wrong.
         others.retain(|m| !m.name.is_empty());
         others.sort_by(|a, b| a.name.cmp(&b.name));
@@ -108,9 +99,10 @@ impl Survivor {
         let names = self.others.iter().map(|m| &m.name).join(", ");
         let mut lines = vec![format!("Keep etcd stopped on {names}. Add them from here, one at a time:")];
         for m in &self.others {
-            let moved = self.moved.iter().find(|(name, _)| *name == m.name);
-            let urls = moved.map_or(&m.peer_urls[..], |(_, url)| std::slice::from_ref(url));
-            let urls = shell_quoted(&urls.iter().map(UntrustedText::raw).join(","));
+            let urls = match self.moved.iter().find(|(name, _)| *name == m.name) {
+                Some((_, new_url)) => shell_quoted(new_url.raw()),
+                None => shell_quoted(&m.peer_urls.iter().map(UntrustedText::raw).join(",")),
+            };
             let arguments = format!("member add {} --peer-urls={urls}", shell_quoted(m.name.raw()));
             lines.push(format!("  {}", connection.etcdtop(&arguments)));
         }
@@ -127,7 +119,50 @@ impl Survivor {
     }
 
     pub(super) fn remove_link(directory: &RestoreDirectory<'_>) -> io::Result<()> {
-        fs::remove_file(directory.data_path().join(LINK))
-            .or_else(|e| if e.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(e) })
+        match fs::remove_file(directory.data_path().join(LINK)) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+            result => result,
+        }
     }
+}
+
+/// Returns whether an unfinished run has moved the old data aside, so that only [`LINK`] leads to the old db.
+fn is_old_db_moved_aside(data: &DataDir) -> bool {
+    let Ok(linked) = data.path.join(LINK).metadata() else { return false };
+    if data.database().metadata().is_ok_and(|db| is_same_file(&linked, &db)) {
+        return false;
+    }
+    let has_new_data = data.last_restore().is_some_and(|(id, _)| data.stage(&id) == RestoreStage::Replaced);
+    has_new_data || !data.member().is_dir()
+}
+
+/// Returns the member id in the WAL.
+fn read_member_id(data: &DataDir, wal: &Path, members: &[MemberRecord]) -> Option<MemberId> {
+    let (_, id) = read_wal_ids(wal)?;
+    // After a restore, a separate WAL directory can still have the old ids.
+    if data.last_restore().is_some() && !members.iter().any(|m| m.id == id) {
+        return None;
+    }
+    Some(id)
+}
+
+/// Applies the rule of this file, and returns a position in `members`.
+fn find_own_member(
+    members: &[MemberRecord],
+    setup: Option<&EtcdSetup>,
+    wal_id: Option<MemberId>,
+    name: Option<&str>,
+) -> Result<usize, Refusal> {
+    let names = members.iter().map(|m| &m.name).join(", ");
+    let configured_id = setup.and_then(|setup| setup.configured_member(members, wal_id)).map(|m| m.id);
+    if let Some(id) = configured_id.or(wal_id) {
+        return members.iter().position(|m| m.id == id).ok_or_else(|| refuse_removed_member(&names));
+    }
+    if let Some(position) = members.iter().position(|m| Some(m.name.raw()) == name) {
+        return Ok(position);
+    }
+    if members.len() == 1 {
+        return Ok(0);
+    }
+    Err(format!("name the member of this host with --name: {names}").into())
 }

@@ -1,4 +1,16 @@
 //! Decides what is restored where, from the request, the snapshot and the files of this host.
+//!
+//! Each value comes from the first source that has it:
+//!
+//! | value | sources |
+//! |---|---|
+//! | data directory | `--data-dir`; etcd's static pod. Other settings of etcd only give a hint in the error. |
+//! | WAL directory | `--wal-dir`; the settings of the etcd with this data directory; `member/wal` |
+//! | name | `--name`; etcd's static pod; the only member of the new cluster |
+//! | restore id | `--restore-id`; the last restore here, if it had the same data and members; a new id |
+//!
+//! Example: a restore was killed, and the user repeats its command. It gets the same id, so it continues.
+//! With another snapshot it gets a new id, and starts from the beginning.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -11,10 +23,9 @@ use thiserror::Error;
 use super::request::{RestoreId, RestoreRequest};
 use super::wal::{WalSetting, has_data_dir};
 use crate::advice::installation::Repairs;
-use crate::advice::next_step::NextStep;
 use crate::host::data::directory::DataDir;
 use crate::host::data::restore::{RestoreStage, resolve};
-use crate::host::static_pods::{API_SERVER, ETCD, MANIFEST_DIRECTORY, StaticPods};
+use crate::host::static_pods::{ETCD, StaticPods};
 use crate::host::{
     DataReader, EtcdSettings, HostFiles, PodManifest, SettingsError, container_with_data, moved_manifest,
     stored_setups,
@@ -38,7 +49,7 @@ pub enum RestoreError {
          --installation KIND to get the steps or the manual"
     )]
     UnknownDataDirectory,
-    #[error("choose the container: {}", .0.iter().map(|(name, path)| format!("--data-dir={} for {}", quoted_path(path), shell_quoted(name))).collect::<Vec<_>>().join(", "))]
+    #[error("choose the container: {}", list_containers(.0))]
     UnnamedContainer(Vec<(String, PathBuf)>),
     #[error("no data directory was given. For the etcd of this host, add --data-dir={}", quoted_path(.0))]
     UnnamedDataDirectory(PathBuf),
@@ -62,6 +73,13 @@ pub enum RestoreError {
     UntrustedPath(std::io::Error),
     #[error(transparent)]
     Io(#[from] std::io::Error),
+}
+
+fn list_containers(containers: &[(String, PathBuf)]) -> String {
+    containers
+        .iter()
+        .map(|(name, path)| format!("--data-dir={} for {}", quoted_path(path), shell_quoted(name)))
+        .join(", ")
 }
 
 impl RestoreError {
@@ -140,62 +158,39 @@ impl MemberRestore {
     pub fn new(request: RestoreRequest) -> Result<Self, RestoreError> {
         let etcd_pod = EtcdPod::read(&request.pods);
         let pod = etcd_pod.as_ref().ok().and_then(Option::as_ref);
-        let Some(path) = request.data_dir.as_deref().map(resolve).or_else(|| pod?.data_directory()) else {
-            let stored = stored_setups(&HostFiles::this()).find_map(|setup| setup.path("data-dir"));
-            let missing =
-                stored.map_or(RestoreError::UnknownDataDirectory, RestoreError::UnnamedDataDirectory);
-            return Err(etcd_pod.err().map_or(missing, RestoreError::Manifest));
+        let Some(data) = choose_data_dir(&request, pod) else {
+            return Err(explain_missing_data_dir(etcd_pod.err()));
         };
-        let data = DataDir { path };
-        let wal_setting = match pod.filter(|pod| pod.data_directory().as_ref() == Some(&data.path)) {
-            Some(pod) => WalSetting::from_pod(&pod.manifest, &pod.settings),
-            None => WalSetting::find(&data.path),
-        };
+        let wal_setting = find_wal_setting(&data, pod);
         let wal_dir = request.wal_dir.as_deref().or(wal_setting.directory()).map(resolve);
-
-        // The user of etcd may have a link to its own data.
-        let is_of_etcd = matches!(data.path_rule(), PathRule::Data { etcd_user } if !is_own_user(etcd_user));
-        let as_named = if is_of_etcd { None } else { request.data_dir.as_ref() };
-        for directory in [as_named, Some(&data.path), wal_dir.as_ref()].into_iter().flatten() {
-            // The checks explain the errors of the system.
-            if let Err(reason) = data.path_rule().check(directory)
-                && reason.raw_os_error().is_none()
-            {
-                return Err(RestoreError::UntrustedPath(reason));
-            }
-        }
+        check_paths_are_trusted(&request, &data, wal_dir.as_deref())?;
 
         let snapshot = Snapshot::open(&request.file).map_err(RestoreError::Snapshot)?;
         let report = verify_file(&snapshot, VerifyDepth::Full).map_err(RestoreError::Snapshot)?;
         let inspected = inspect(&snapshot);
-        let damages = check_trailer_and_metadata(&snapshot, request.is_raw);
-        // A member can start with one damaged meta page. A snapshot has none.
-        let in_pages =
-            report.damages.iter().find(|d| request.survivor.is_none() || d.check != IntegrityCheck::Meta);
-        let damage = damages.first().or(in_pages).or(inspected.as_ref().err()).cloned();
+        let damage = first_damage(&request, &snapshot, &report.damages, inspected.as_ref().err());
         let inspected = inspected.unwrap_or_default();
         let metadata = SnapshotMetadata::from_snapshot(&snapshot);
+
         let mut members = restored_members(metadata.as_ref(), &request.members)?;
         members.sort();
-        let names: Vec<_> = members.iter().map(|(name, _)| name.clone()).collect();
-        let name = request.name.clone().or_else(|| pod?.settings.get("name").map(str::to_owned));
-        let name = name.or_else(|| names.iter().exactly_one().ok().cloned());
-        let Some((name, urls)) = members.iter().find(|(member, _)| Some(member) == name.as_ref()) else {
-            return Err(RestoreError::UnknownName(names));
-        };
+        let (name, urls) = choose_member(&request, pod, &members)?;
         let initial_cluster = format_members(&members);
 
         let contents = format!("{} {} {initial_cluster}", report.status.hash, report.status.revision.0);
         let last_id = data.restore_ids().filter_map(|id| RestoreId::parse(&id).ok()).max();
-        // The last id can come from a clock that is ahead, and the checks block an earlier id.
-        let earliest = last_id.as_ref().map_or(0, |id| id.started_at + 1);
-        let new_id = RestoreId::new(Timestamp::now().as_millisecond().max(earliest), &contents);
-        // `recover quorum` has no --restore-id, so it restarts if the user has gone back to the old data.
-        let last_id = last_id.filter(|id| request.survivor.is_none() || !is_undone(&data, &id.to_string()));
-        // An only member needs no common id, so it can get the same file again after a second loss.
-        let last_id = last_id.filter(|id| members.len() > 1 || !is_lost_again(&data, &id.to_string()));
-        let id = request.restore_id.clone().or(last_id.filter(|id| id.is_for(&contents)));
-        let id = id.unwrap_or_else(|| new_id.clone());
+        let new_id = new_id_after(last_id.as_ref(), &contents);
+        let id = if let Some(named) = &request.restore_id {
+            named.clone()
+        } else if let Some(last) = last_id
+            && last.is_for(&contents)
+            && !must_start_again(&request, &data, &last, members.len())
+        {
+            last
+        } else {
+            new_id.clone()
+        };
+        // Damage changes the contents. The checks then report the damage, which is the real cause.
         if damage.is_none() && !id.is_for(&contents) {
             return Err(RestoreError::WrongId(id));
         }
@@ -232,7 +227,7 @@ impl MemberRestore {
     pub fn earlier_progress(&self) -> Option<&'static str> {
         let has_started = self.data.restore_directory(&self.id.to_string()).exists();
         match self.stage {
-            RestoreStage::NotPrepared => has_started.then_some("it has not changed the old data"),
+            RestoreStage::NotPrepared if has_started => Some("it has not changed the old data"),
             RestoreStage::Prepared if self.data.member().is_dir() => {
                 Some("the new data is ready, but not in place")
             }
@@ -240,7 +235,7 @@ impl MemberRestore {
                 Some("the new data is ready, and no data is in place. Do not start etcd")
             }
             RestoreStage::Replaced => Some("it has moved the new data into place"),
-            RestoreStage::Finished => None,
+            RestoreStage::NotPrepared | RestoreStage::Finished => None,
         }
     }
 
@@ -265,11 +260,16 @@ impl MemberRestore {
         if self.request.moves_pods {
             return InstallationKind::Kubeadm.into();
         }
-        let setup = stored_setups(&HostFiles::this()).find(|setup| has_data_dir(setup, &self.data.path));
-        let setup = setup.or_else(|| container_with_data(&HostFiles::this(), &self.data.path));
-        let found = setup.map(|setup| setup.installation()).unwrap_or_default();
-        let chosen = self.request.installation.filter(|kind| kind.row().repairs == Repairs::Etcdtop);
-        Installation { kind: chosen.unwrap_or(found.kind), ..found }
+        let host = HostFiles::this();
+        let stored = stored_setups(&host).find(|setup| has_data_dir(setup, &self.data.path));
+        let setup = stored.or_else(|| container_with_data(&host, &self.data.path));
+        let mut installation = setup.map(|setup| setup.installation()).unwrap_or_default();
+        if let Some(chosen) = self.request.installation
+            && chosen.row().repairs == Repairs::Etcdtop
+        {
+            installation.kind = chosen;
+        }
+        installation
     }
 
     /// Returns the directory of the WAL that is replaced.
@@ -290,8 +290,10 @@ impl MemberRestore {
         restored_cluster_id(&self.members, &self.token())
     }
 
+    /// Returns the value of `--bump-revision`. Only Kubernetes needs it: its caches would miss the restore if
+    /// the revision went back.
     pub(super) fn bump(&self) -> Option<i64> {
-        (self.platform != Platform::Other).then_some(self.id.started_at)
+        if self.platform == Platform::Other { None } else { Some(self.id.started_at) }
     }
 
     /// Returns the newest revision in the restored database.
@@ -303,82 +305,109 @@ impl MemberRestore {
     pub(super) fn revision(&self) -> Revision {
         self.newest_revision().max(self.compact_revision).max(Revision(1))
     }
+}
 
-    /// The caller adds `--data-dir`.
-    pub(super) fn etcdutl_flags(&self) -> Vec<String> {
-        let mut flags = vec![
-            format!("--name={}", self.name),
-            format!("--initial-cluster={}", self.initial_cluster),
-            format!("--initial-cluster-token={}", self.token()),
-            format!("--initial-advertise-peer-urls={}", self.peer_urls),
-        ];
-        flags.extend(self.request.is_raw.then(|| "--skip-hash-check".into()));
-        if let Some(bump) = self.bump() {
-            flags.extend([format!("--bump-revision={bump}"), "--mark-compacted".into()]);
-        }
-        flags
-    }
+fn choose_data_dir(request: &RestoreRequest, pod: Option<&EtcdPod>) -> Option<DataDir> {
+    let path = match &request.data_dir {
+        Some(named) => resolve(named),
+        None => pod?.data_directory()?,
+    };
+    Some(DataDir { path })
+}
 
-    /// The arguments of etcdtop name all members, so that the other host needs no metadata file.
-    /// `--etcdutl` is left out: on the other host, any user could own that path.
-    pub(super) fn arguments_for(&self, member: &str) -> String {
-        self.arguments(member, &format!("--restore-id={}", self.id), &self.members)
+fn explain_missing_data_dir(manifest_error: Option<SettingsError>) -> RestoreError {
+    if let Some(error) = manifest_error {
+        return RestoreError::Manifest(error);
     }
+    match stored_setups(&HostFiles::this()).find_map(|setup| setup.path("data-dir")) {
+        Some(path) => RestoreError::UnnamedDataDirectory(path),
+        None => RestoreError::UnknownDataDirectory,
+    }
+}
 
-    /// Returns the command for this host and a new cluster without its first member.
-    pub(super) fn command_without_first_member(&self) -> String {
-        let etcdutl = self.request.etcdutl.as_ref().map(|path| format!("--etcdutl={}", quoted_path(path)));
-        format!("etcdtop {}", self.arguments(&self.name, &etcdutl.unwrap_or_default(), &self.members[1..]))
+fn find_wal_setting(data: &DataDir, pod: Option<&EtcdPod>) -> WalSetting {
+    if let Some(pod) = pod
+        && pod.data_directory().as_ref() == Some(&data.path)
+    {
+        return WalSetting::from_pod(&pod.manifest, &pod.settings);
     }
+    WalSetting::find(&data.path)
+}
 
-    fn arguments(&self, member: &str, flag: &str, members: &[(String, Vec<String>)]) -> String {
-        let mut words = vec![
-            format!("snapshot restore {}", quoted_path(&self.file)),
-            format!("--name={}", shell_quoted(member)),
-            flag.into(),
-            format!("--initial-cluster={}", shell_quoted(&format_members(members))),
-        ];
-        words.extend(self.request.installation.map(|kind| format!("--installation={kind}")));
-        if self.request.data_dir.is_some() {
-            words.push(format!("--data-dir={}", quoted_path(&self.data.path)));
-        }
-        if let Some(wal) = &self.request.wal_dir {
-            words.push(format!("--wal-dir={}", quoted_path(&resolve(wal))));
-        }
-        if self.request.pods.running != Path::new(MANIFEST_DIRECTORY) {
-            words.push(format!("--manifest-dir={}", quoted_path(&self.request.pods.running)));
-        }
-        words.extend(self.request.moves_pods.then(|| "--static-pods".into()));
-        words.extend(self.request.is_raw.then(|| "--raw".into()));
-        words.iter().filter(|word| !word.is_empty()).join(" ")
+/// Fails if another user controls a part of the path to the data or the WAL.
+fn check_paths_are_trusted(
+    request: &RestoreRequest,
+    data: &DataDir,
+    wal_dir: Option<&Path>,
+) -> Result<(), RestoreError> {
+    let mut paths = Vec::new();
+    // A separate user of etcd may have a link to its own data. Then only the resolved path is checked.
+    let has_etcd_user = matches!(data.path_rule(), PathRule::Data { etcd_user } if !is_own_user(etcd_user));
+    if !has_etcd_user {
+        paths.extend(request.data_dir.as_deref());
     }
+    paths.push(data.path.as_path());
+    paths.extend(wal_dir);
+    for path in paths {
+        // The checks explain the errors of the system.
+        if let Err(reason) = data.path_rule().check(path)
+            && reason.raw_os_error().is_none()
+        {
+            return Err(RestoreError::UntrustedPath(reason));
+        }
+    }
+    Ok(())
+}
 
-    /// Returns the next step if etcdtop cannot stop the static pods.
-    /// It ends with the same restore, without `--static-pods`.
-    pub(super) fn advice_to_stop_pods(&self, before_start: Option<&str>) -> NextStep {
-        let request = &self.request;
-        let mut words = match request.survivor {
-            Some(_) => vec!["etcdtop recover quorum".to_owned()],
-            None => vec![
-                format!("etcdtop snapshot restore {}", quoted_path(&self.file)),
-                format!("--initial-cluster={}", shell_quoted(&self.initial_cluster)),
-            ],
-        };
-        words.push(format!("--name={}", shell_quoted(&self.name)));
-        words.push(format!("--data-dir={}", quoted_path(&self.data.path)));
-        words.push(format!("--manifest-dir={}", quoted_path(&request.pods.running)));
-        words.extend(self.wal_dir.as_ref().map(|wal| format!("--wal-dir={}", quoted_path(wal))));
-        words.extend(request.etcdutl.as_ref().map(|path| format!("--etcdutl={}", quoted_path(path))));
-        words.extend(request.restore_id.as_ref().map(|id| format!("--restore-id={id}")));
-        if request.is_raw && request.survivor.is_none() {
-            words.push("--raw".into());
-        }
-        let manifests = request.pods.running.display();
-        NextStep::from(format!("move {API_SERVER} and {ETCD} from {manifests} into its parent"))
-            .then(NextStep::shell("when both pods have stopped, restore", words.join(" ")))
-            .then(before_start.map(NextStep::from).unwrap_or_default())
-            .then(format!("move {ETCD} back, and {API_SERVER} when all members run"))
+/// Looks at the trailer and the metadata file first, then at the pages, and then at the contents.
+fn first_damage(
+    request: &RestoreRequest,
+    snapshot: &Snapshot,
+    in_pages: &[Damage],
+    in_contents: Option<&Damage>,
+) -> Option<Damage> {
+    if let Some(damage) = check_trailer_and_metadata(snapshot, request.is_raw).into_iter().next() {
+        return Some(damage);
     }
+    for damage in in_pages {
+        // A member can start with one damaged meta page. A snapshot has none.
+        let is_tolerated = request.is_recovery() && damage.check == IntegrityCheck::Meta;
+        if !is_tolerated {
+            return Some(damage.clone());
+        }
+    }
+    in_contents.cloned()
+}
+
+/// Returns the name and the peer URLs of the member of this host.
+fn choose_member<'a>(
+    request: &RestoreRequest,
+    pod: Option<&EtcdPod>,
+    members: &'a [(String, Vec<String>)],
+) -> Result<&'a (String, Vec<String>), RestoreError> {
+    let name_of_pod = pod.and_then(|pod| pod.settings.get("name"));
+    let member = match request.name.as_deref().or(name_of_pod) {
+        Some(wanted) => members.iter().find(|(name, _)| name == wanted),
+        None => members.iter().exactly_one().ok(),
+    };
+    member.ok_or_else(|| RestoreError::UnknownName(members.iter().map(|(name, _)| name.clone()).collect()))
+}
+
+/// The last id can come from a clock that is ahead, and the checks block an earlier id.
+fn new_id_after(last: Option<&RestoreId>, contents: &str) -> RestoreId {
+    let earliest = last.map_or(0, |id| id.started_at + 1);
+    RestoreId::new(Timestamp::now().as_millisecond().max(earliest), contents)
+}
+
+/// Returns whether a request gets a new id, although the `last` restore had the same data and members.
+fn must_start_again(request: &RestoreRequest, data: &DataDir, last: &RestoreId, member_count: usize) -> bool {
+    let last = last.to_string();
+    // `recover quorum` has no --restore-id, so it restarts if the user has gone back to the old data.
+    if request.is_recovery() && is_undone(data, &last) {
+        return true;
+    }
+    // An only member needs no common id, so it can get the same file again after a second loss.
+    member_count <= 1 && is_lost_again(data, &last)
 }
 
 /// Returns whether the data of a restore was in place, and is not any more.
@@ -397,7 +426,7 @@ fn is_damaged(data: &DataDir) -> bool {
 }
 
 /// Returns the value of `--initial-cluster`.
-fn format_members(members: &[(String, Vec<String>)]) -> String {
+pub(super) fn format_members(members: &[(String, Vec<String>)]) -> String {
     let pairs = members.iter().flat_map(|(name, urls)| urls.iter().map(move |url| format!("{name}={url}")));
     pairs.sorted().join(",")
 }

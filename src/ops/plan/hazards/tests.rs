@@ -194,7 +194,7 @@ fn expected(hazard: Hazard, column: Column, is_own: bool) -> Option<CheckResult>
 }
 
 fn worst_check(request: &PlanRequest, input: &PlanInput, hazard: Hazard) -> Option<CheckResult> {
-    let found = find(input).into_iter().filter(|found| found.hazard == hazard);
+    let found = find_hazards(input).into_iter().filter(|found| found.hazard == hazard);
     let mut reasons = found.map(|found| found.refusal.reason.to_string()).collect_vec();
     if hazard == Hazard::FullDisk {
         // A defragmentation has its own check of the disk.
@@ -227,10 +227,10 @@ fn hazard_that_has_ended_warns_for_five_minutes() {
             view.members[1].metrics_at = Some(view.at);
             let findings = diagnoser.follow(&view, &Sources::default()).just_ended(view.at);
             let input = PlanInput { findings, ..PlanInput::new(&view, "prod", "k") };
-            let found = find(&input).into_iter().find(|found| found.hazard == hazard);
+            let found = find_hazards(&input).into_iter().find(|found| found.hazard == hazard);
             assert!(seconds != 180 || found.as_ref().unwrap().refusal.to_string().contains(text));
             let column = if hazard == Hazard::SlowDisk { Column::Defrag } else { Column::CheckPerf };
-            results.push(found.map(|found| found.response(column, &[id(&view, 1)])));
+            results.push(found.map(|found| found.response(&TableStep { column, own: vec![id(&view, 1)] })));
         }
         results.dedup();
         assert_eq!(results, [None, Some(Response::Warn), None], "{hazard}");
