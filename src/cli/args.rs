@@ -97,22 +97,27 @@ impl Cli {
 
     fn other_cluster_source(&self) -> Option<ClusterSource> {
         let global = &self.global;
+        if !global.endpoints.is_empty() {
+            return Some(ClusterSource::Flag("--endpoints"));
+        }
+        if global.discovery_srv.is_some() {
+            return Some(ClusterSource::Flag("--discovery-srv"));
+        }
+        if global.all_contexts {
+            return Some(ClusterSource::Flag("--all-contexts"));
+        }
         let names_pods = global.namespace.is_some() || global.plugin.selector.is_some();
-        Some(match &self.command {
-            _ if !global.endpoints.is_empty() => ClusterSource::Flag("--endpoints"),
-            _ if global.discovery_srv.is_some() => ClusterSource::Flag("--discovery-srv"),
-            _ if global.all_contexts => ClusterSource::Flag("--all-contexts"),
-            Some(Command::Recover { command: RecoverCommand::Quorum(_) }) => {
-                ClusterSource::LocalCommand("recover quorum")
-            }
-            Some(Command::Snapshot { command: SnapshotCommand::Restore(args) })
+        let local_command = match self.command.as_ref()? {
+            Command::Recover { command: RecoverCommand::Quorum(_) } => "recover quorum",
+            Command::Snapshot { command: SnapshotCommand::Restore(args) }
                 if !names_pods || args.has_local_target() =>
             {
-                ClusterSource::LocalCommand("snapshot restore")
+                "snapshot restore"
             }
-            Some(Command::Lab(_)) => ClusterSource::LocalCommand("lab"),
+            Command::Lab(_) => "lab",
             _ => return None,
-        })
+        };
+        Some(ClusterSource::LocalCommand(local_command))
     }
 
     /// Refuses flags for Kubernetes if this run does not use the kubeconfig.
@@ -178,16 +183,18 @@ fn suggest(invalid: &str, arguments: &[String]) -> Option<String> {
     if arguments.iter().any(|a| a == "defrag") && !invalid.starts_with('-') {
         return Some(format!("--member {}", shell_quoted(invalid)));
     }
+    if arguments.iter().any(|a| a == "hashkv") {
+        return Some("diagnose --hashkv".into());
+    }
+    if matches!(invalid, "put" | "watch" | "txn" | "lease" | "user" | "role" | "auth") {
+        return Some("etcdctl, which puts keys and changes users; etcdtop does not".into());
+    }
+    // Other words with a colon may have a password, such as `root:secret`.
     let has_port = invalid.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-    Some(match invalid {
-        _ if arguments.iter().any(|a| a == "hashkv") => "diagnose --hashkv".into(),
-        "put" | "watch" | "txn" | "lease" | "user" | "role" | "auth" => {
-            "etcdctl, which puts keys and changes users; etcdtop does not".into()
-        }
-        // Other words with a colon may have a password, such as `root:secret`.
-        _ if has_port && !invalid.contains('@') => format!("etcdtop --endpoints {}", shell_quoted(invalid)),
-        _ => return None,
-    })
+    if has_port && !invalid.contains('@') {
+        return Some(format!("etcdtop --endpoints {}", shell_quoted(invalid)));
+    }
+    None
 }
 
 fn is_plugin_name(program: Option<&OsStr>) -> bool {

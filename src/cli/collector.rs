@@ -127,19 +127,21 @@ impl Collector {
 
     /// Reads the operations of etcdtop, and this host. After `limit`, the host is read on in the background.
     pub async fn read_sources(&mut self, reach: Reach, limit: Duration) {
-        let (poll, view) = (self.poll.handle(), Arc::clone(&self.view));
-        let host = (reach == Reach::ClusterAndHost).then(|| tokio::spawn(read_host(poll, view)));
+        if reach != Reach::ClusterAndHost {
+            self.read_operations().await;
+            return;
+        }
+        let host = tokio::spawn(read_host(self.poll.handle(), Arc::clone(&self.view)));
         let end = Instant::now().checked_add(limit);
         self.read_operations().await;
-        let Some(host) = host else { return };
         let left = end.map_or(Duration::MAX, |end| end.saturating_duration_since(Instant::now()));
-        self.host_failure = match timeout(left, host).await {
-            Ok(Ok(view)) => {
-                self.view = view;
-                self.poll.handle().has_stalled_inspection().then_some("reading them hangs: check the disk")
-            }
-            _ => Some("reading them takes long: run `etcdtop diagnose`, which waits for them"),
+        let Ok(Ok(view)) = timeout(left, host).await else {
+            self.host_failure = Some("reading them takes long: run `etcdtop diagnose`, which waits for them");
+            return;
         };
+        self.view = view;
+        let is_stalled = self.poll.handle().has_stalled_inspection();
+        self.host_failure = if is_stalled { Some("reading them hangs: check the disk") } else { None };
     }
 
     /// An operation of etcdtop in another process is planned work, as on the dashboard.

@@ -184,12 +184,17 @@ fn result_of(
         (OperationOutcome::Done, _) => return (Exit::Done, RunResult::Done, Sentence::default()),
         (OperationOutcome::Unknown(_), _) => (Exit::Unknown, RunResult::Unknown),
         (OperationOutcome::StoppedByUser(_), Some(number)) => (Exit::Signal(number), RunResult::Stopped),
-        // A condition of the first step was not met in time.
-        _ if !has_started => (Exit::Refused, RunResult::Refused),
-        (OperationOutcome::StoppedByUser(_), None) => (Exit::Failed, RunResult::Stopped),
-        (OperationOutcome::CheckFailed(_) | OperationOutcome::Failed(_), _) => {
+        (OperationOutcome::StoppedByUser(_), None) if has_started => (Exit::Failed, RunResult::Stopped),
+        (OperationOutcome::CheckFailed(_) | OperationOutcome::Failed(_), _) if has_started => {
             (Exit::Failed, RunResult::Failed)
         }
+        // A condition of the first step was not met in time.
+        (
+            OperationOutcome::StoppedByUser(_)
+            | OperationOutcome::CheckFailed(_)
+            | OperationOutcome::Failed(_),
+            _,
+        ) => (Exit::Refused, RunResult::Refused),
     };
     (exit, result, outcome.describe())
 }

@@ -62,6 +62,22 @@ pub(super) fn check_transport(settings: &Settings) -> Result<(), ConfigError> {
     )))
 }
 
+/// Returns `None` if the CA of the context verifies every endpoint.
+fn reason_for_unverified_server(settings: &Settings) -> Option<String> {
+    if settings.endpoints.value.is_empty() {
+        return Some("--discovery-srv cannot be used here: use --endpoints".into());
+    }
+    if settings.insecure_skip_tls_verify.value {
+        return Some("insecure_skip_tls_verify is on".into());
+    }
+    let Some(cacert) = &settings.cacert else { return Some("the context has no cacert: add it".into()) };
+    if !cacert.origin.is_config_file() {
+        return Some(format!("{} sets another CA: remove it", cacert.origin));
+    }
+    let plain = settings.endpoints.value.iter().find(|e| e.transport() == Transport::Plain)?;
+    Some(format!("endpoint {plain} is plain http: use https://"))
+}
+
 /// With `--endpoints` beside `--context`, the CA of the context must verify the server before etcdtop sends a
 /// credential of the context.
 pub(super) fn check_tunnel(settings: &Settings) -> Result<(), ConfigError> {
@@ -73,19 +89,7 @@ pub(super) fn check_tunnel(settings: &Settings) -> Result<(), ConfigError> {
     if !credentials.into_iter().flatten().any(Origin::is_config_file) {
         return Ok(());
     }
-    let plain = settings.endpoints.value.iter().find(|e| e.transport() == Transport::Plain);
-    let reason = match (&settings.cacert, plain) {
-        _ if settings.endpoints.value.is_empty() => {
-            "--discovery-srv cannot be used here: use --endpoints".to_owned()
-        }
-        _ if settings.insecure_skip_tls_verify.value => "insecure_skip_tls_verify is on".to_owned(),
-        (None, _) => "the context has no cacert: add it".to_owned(),
-        (Some(cacert), _) if !cacert.origin.is_config_file() => {
-            format!("{} sets another CA: remove it", cacert.origin)
-        }
-        (_, Some(plain)) => format!("endpoint {plain} is plain http: use https://"),
-        (Some(_), None) => return Ok(()),
-    };
+    let Some(reason) = reason_for_unverified_server(settings) else { return Ok(()) };
     Err(ConfigError::Invalid(format!(
         "--endpoints with --context needs the cacert of the context to verify the server before its \
          credentials are sent, but {reason}"
@@ -96,8 +100,9 @@ pub(super) fn check_tunnel(settings: &Settings) -> Result<(), ConfigError> {
 pub(super) fn world_readable(path: &Path) -> Option<String> {
     use std::os::unix::fs::PermissionsExt;
     let mode = std::fs::metadata(path).ok()?.permissions().mode() & 0o777;
+    if mode & 0o004 == 0 {
+        return None;
+    }
     let path = path.display();
-    (mode & 0o004 != 0).then(|| {
-        format!("{path} can be read by every user of this host (mode {mode:o}): run chmod 600 on it")
-    })
+    Some(format!("{path} can be read by every user of this host (mode {mode:o}): run chmod 600 on it"))
 }

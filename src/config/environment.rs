@@ -36,8 +36,10 @@ pub fn env(name: &str) -> Option<String> {
     if let Some(lab) = current_lab() {
         return Some(lab.join(of_lab).display().to_string());
     }
-    let is_root = rustix::process::geteuid().is_root();
-    set.filter(|directory| !directory.is_empty()).or_else(|| is_root.then(|| of_root.to_owned()))
+    if set.as_ref().is_some_and(|directory| !directory.is_empty()) {
+        return set;
+    }
+    if rustix::process::geteuid().is_root() { Some(of_root.to_owned()) } else { None }
 }
 
 /// Returns the directory that the variable `name` names, or `below_home` in the home directory.

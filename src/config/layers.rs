@@ -227,7 +227,8 @@ impl<'a> Layers<'a> {
         let is_own = own.as_ref().is_some_and(|(own_kind, own)| {
             kind == *own_kind && (text == own.value || kind == "endpoints" && is_among(&text, &own.value))
         });
-        if is_own || own.is_none() && context.is_none() && self.may_share_credentials(&text) {
+        let file_names_no_cluster = own.is_none() && context.is_none();
+        if is_own || (file_names_no_cluster && self.may_share_credentials(&text)) {
             return Ok(None);
         }
         if matches!(self.context, Some(Sourced { origin: Origin::Flag(_), .. })) {
@@ -239,17 +240,18 @@ impl<'a> Layers<'a> {
             .filter(|s| s.is_of_cluster && !CLUSTER_SELECTORS.contains(&s.name) && s.name != "installation");
         let has_credentials = credentials.any(|s| self.find_in_file(s.name).is_some());
         self.target = ContextMatch::Other;
+        if !has_credentials {
+            return Ok(None);
+        }
         let owner = context.as_deref().unwrap_or("the config file");
         let tunnel = match context {
             Some(_) => "; for a tunnel to that cluster, use --context and --endpoints together",
             None => "",
         };
-        Ok(has_credentials.then(|| {
-            format!(
-                "{origin} selects other endpoints than {owner}, so the certificates and the user of \
-                 {owner} are not used{tunnel}"
-            )
-        }))
+        Ok(Some(format!(
+            "{origin} selects other endpoints than {owner}, so the certificates and the user of \
+             {owner} are not used{tunnel}"
+        )))
     }
 }
 

@@ -108,6 +108,25 @@ pub fn config_path(named: Option<&Path>, env: &dyn Fn(&str) -> Option<String>) -
 }
 
 /// The default file does not have to exist. `HOME` can also be that of another user, whose file is private.
+fn can_ignore_default_file(inputs: &Inputs<'_>, path: &Path, error: ErrorKind) -> bool {
+    if matches!(error, ErrorKind::NotFound | ErrorKind::NotADirectory) {
+        return true;
+    }
+    if path.metadata().is_ok_and(|file| !is_own_user(file.uid())) {
+        return true;
+    }
+    let is_chosen = (inputs.env)("XDG_CONFIG_HOME").is_some() && path.exists();
+    error == ErrorKind::PermissionDenied && !is_chosen && !has_own_home(inputs)
+}
+
+fn has_own_home(inputs: &Inputs<'_>) -> bool {
+    let Some(home) = (inputs.env)("HOME") else { return false };
+    let home = Path::new(&home);
+    mounts::is_responding(home)
+        && home.metadata().is_ok_and(|home| home.uid() == rustix::process::geteuid().as_raw())
+}
+
+/// Returns `None` if there is no config file.
 pub(super) fn read_file(inputs: &Inputs<'_>) -> Result<Option<ConfigFile>, ConfigError> {
     let named = inputs.config.as_deref();
     let Some(path) = config_path(named, inputs.env) else { return Ok(None) };
@@ -128,17 +147,10 @@ pub(super) fn read_file(inputs: &Inputs<'_>) -> Result<Option<ConfigFile>, Confi
         Ok(text) => return ConfigFile::parse(&path, &text).map(Some),
         Err(error) => error,
     };
-    if is_default && matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) {
+    if is_default && can_ignore_default_file(inputs, &path, error.kind()) {
         return Ok(None);
     }
-    let home = (inputs.env)("HOME").filter(|home| mounts::is_responding(home.as_ref()));
-    let home = home.and_then(|home| Path::new(&home).metadata().ok());
-    let has_own_home = home.is_some_and(|home| home.uid() == rustix::process::geteuid().as_raw());
-    let is_chosen = (inputs.env)("XDG_CONFIG_HOME").is_some() && path.exists();
-    let is_foreign = path.metadata().is_ok_and(|file| !is_own_user(file.uid()));
     let remedy = match error.kind() {
-        ErrorKind::PermissionDenied if is_default && !has_own_home && !is_chosen => return Ok(None),
-        _ if is_default && is_foreign => return Ok(None),
         ErrorKind::NotFound => "use a file that exists, or remove --config",
         ErrorKind::PermissionDenied => "make it readable for this user",
         ErrorKind::InvalidData => "it must be UTF-8 text",

@@ -281,8 +281,10 @@ impl Settings {
         if let Some(pods) = &self.pods {
             return pods.address();
         }
+        if self.context_name().is_some() {
+            return String::new();
+        }
         match self.endpoints.value.as_slice() {
-            _ if self.context_name().is_some() => String::new(),
             [] => self.discovery_srv.as_ref().map(|domain| domain.value.clone()).unwrap_or_default(),
             [one] => one.to_string(),
             [first, rest @ ..] => format!("{first} +{}", rest.len()),

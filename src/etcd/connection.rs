@@ -375,7 +375,7 @@ pub(super) const fn marked_read() -> GetOptions {
 }
 
 fn non_empty(text: &str) -> Option<UntrustedText> {
-    (!text.is_empty()).then(|| text.into())
+    if text.is_empty() { None } else { Some(text.into()) }
 }
 
 pub(super) fn authority(endpoint: &Endpoint) -> String {

@@ -43,7 +43,13 @@ impl Connection {
         let Some(kv) = found else { return Ok(None) };
         let put = Some(PutSample::new(Revision(kv.create_revision()), kv.value()));
         let theirs = WriteSample { key: kv.key().into(), revision: Revision(kv.mod_revision()), put };
-        Ok(if theirs == *write { Some(false) } else { write.contradicts(&theirs).then_some(true) })
+        if theirs == *write {
+            return Ok(Some(false));
+        }
+        if write.contradicts(&theirs) {
+            return Ok(Some(true));
+        }
+        Ok(None)
     }
 
     /// `limit` applies to each call.
@@ -116,7 +122,8 @@ impl PastReader<'_> {
 
     /// Finds the oldest revision that can be read. Only `/metrics` reports it, which may be out of reach.
     async fn oldest_revision(&self, current: i64) -> Result<i64, EtcdError> {
-        let (mut low, mut high) = (1, current);
+        let mut low = 1;
+        let mut high = current;
         while low < high {
             let middle = i64::midpoint(low, high);
             match self.has_key_at(middle).await {

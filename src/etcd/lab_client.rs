@@ -62,8 +62,11 @@ impl Connection {
         key: &str,
         consistency: Consistency,
     ) -> Result<Option<(UntrustedText, Revision)>, EtcdError> {
-        let options =
-            (consistency == Consistency::Serializable).then(|| GetOptions::new().with_serializable());
+        let options = if consistency == Consistency::Serializable {
+            Some(GetOptions::new().with_serializable())
+        } else {
+            None
+        };
         Ok(self.call(LIMIT, self.client.kv().get(key, options)).await?.kvs().first().map(text_and_revision))
     }
 

@@ -152,7 +152,10 @@ impl Dialer {
             return None;
         }
         let metrics = self.plain_reply(endpoint, "/metrics").await?;
-        metrics.contains("# HELP etcd_").then(|| EtcdError::NotEtcd { reason: METRICS_PORT.into() })
+        if !metrics.contains("# HELP etcd_") {
+            return None;
+        }
+        Some(EtcdError::NotEtcd { reason: METRICS_PORT.into() })
     }
 
     /// Checks after a failed plain gRPC connection whether the port speaks TLS, or is not etcd v3.

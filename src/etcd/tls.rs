@@ -56,7 +56,7 @@ impl OwnDefect {
             return Some(Self::NotValidYet);
         }
         let usage = own.extended_key_usage().ok()??.value;
-        (!usage.any && !usage.client_auth).then_some(Self::NoClientUsage)
+        if usage.any || usage.client_auth { None } else { Some(Self::NoClientUsage) }
     }
 
     fn explain(self) -> EtcdError {
@@ -341,7 +341,7 @@ pub(super) fn explain(error: &RustlsError, expected_name: &str, own_defect: Opti
         // Go has the same alert for several defects, and with TLS 1.2 for a missing certificate.
         RustlsError::AlertReceived(
             alert @ (AlertDescription::BadCertificate | AlertDescription::CertificateExpired),
-        ) => own_defect.map_or_else(|| explain_alert(*alert), OwnDefect::explain),
+        ) => match own_defect { Some(defect) => defect.explain(), None => explain_alert(*alert) },
         RustlsError::AlertReceived(alert) => explain_alert(*alert),
         RustlsError::InvalidMessage(InvalidMessage::InvalidContentType) => {
             EtcdError::tls("the server does not use TLS on this port", Some("use http://"))
@@ -366,7 +366,7 @@ fn explain_certificate(reason: &CertificateError, expected_name: &str) -> EtcdEr
         CertificateError::ExpiredContext { not_after, .. } => {
             let end =
                 i64::try_from(not_after.as_secs()).ok().and_then(|s| jiff::Timestamp::from_second(s).ok());
-            let when = end.map_or_else(String::new, |t| format!(" on {}", t.strftime("%Y-%m-%d")));
+            let when = end.map(|t| format!(" on {}", t.strftime("%Y-%m-%d"))).unwrap_or_default();
             EtcdError::tls(format!("the server's certificate expired{when}"), Some("renew it"))
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {

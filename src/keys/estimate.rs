@@ -42,7 +42,9 @@ struct Sampler<'a> {
 impl Sampler<'_> {
     async fn estimate_below(&mut self, parent: &[u8]) -> Option<SizeEstimate> {
         let counts = timeout_at(self.deadline, Box::pin(count_keys(self.member, parent))).await.ok()?.ok()?;
-        let (mut groups, mut averages, mut other_keys) = (Vec::new(), Vec::new(), counts.total);
+        let mut groups = Vec::new();
+        let mut averages = Vec::new();
+        let mut other_keys = counts.total;
         for (group, keys) in counts.level.rows(&counts.groups).take(MAX_GROUPS) {
             let Some(average) = self.average_size(group).await else { break };
             groups.push((group.clone(), Bytes(average.saturating_mul(*keys))));

@@ -29,10 +29,12 @@ pub(super) fn kept_writes(
     visit_history(snapshot, prefix, |change| {
         let old = values.remove(change.key);
         size -= old.as_ref().map_or(0, |old| change.key.len() + old.len());
-        let previous = match &old {
-            _ if change.is_create => PreviousValue::Absent,
-            Some(old) => PreviousValue::Value(old),
-            None => PreviousValue::Unknown,
+        let previous = if change.is_create {
+            PreviousValue::Absent
+        } else if let Some(old) = &old {
+            PreviousValue::Value(old)
+        } else {
+            PreviousValue::Unknown
         };
         tally.add(change.key, previous, change.value);
         if let Some(value) = change.value.filter(|value| !change.is_newest && is_kubernetes_object(value))

@@ -122,8 +122,11 @@ impl ReceivedWrites {
             self.last_puts.remove(&write.key);
             return PreviousSource::NotNeeded;
         }
-        match self.last_puts.insert(write.key.clone(), self.writes.len()) {
-            _ if write.kind == WriteKind::Create => PreviousSource::NotNeeded,
+        let earlier_put = self.last_puts.insert(write.key.clone(), self.writes.len());
+        if write.kind == WriteKind::Create {
+            return PreviousSource::NotNeeded;
+        }
+        match earlier_put {
             Some(position) => PreviousSource::EarlierWrite(position),
             None => PreviousSource::Member(None),
         }
@@ -162,7 +165,7 @@ impl ReceivedWrites {
         let counts = self.writes.iter().counts_by(|(write, _)| write.revision.0);
         for (write, source) in &self.writes {
             let previous = match source {
-                _ if write.kind == WriteKind::Create => PreviousValue::Absent,
+                PreviousSource::NotNeeded if write.kind == WriteKind::Create => PreviousValue::Absent,
                 PreviousSource::EarlierWrite(position) => {
                     PreviousValue::Value(&self.writes[*position].0.value)
                 }

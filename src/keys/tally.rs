@@ -75,7 +75,9 @@ impl WriteTally {
                 counts.managers = vec![(name.clone(), times)];
                 counts.manager_bytes = vec![(name.clone(), counts.bytes.0)];
                 // Only takeovers that were seen prove a fight.
-                counts.takeovers.extend(is_takeover.then(|| (name.clone(), 1)));
+                if is_takeover {
+                    counts.takeovers.push((name.clone(), 1));
+                }
                 Some(WriterName { manager: name, resource, cause: None })
             }
             Some(Attribution::Candidates(names)) => {

@@ -263,11 +263,12 @@ impl DebugPod {
             match status["phase"].as_str() {
                 Some("Running") => return Ok(()),
                 Some("Failed" | "Succeeded") => return Err(DebugPodError::Failed { node, events }),
-                _ if waits_for.contains("Image") => {
-                    return Err(DebugPodError::Image { node, image: self.image.clone() });
-                }
-                _ => sleep(Duration::from_millis(250)).await,
+                _ => {}
             }
+            if waits_for.contains("Image") {
+                return Err(DebugPodError::Image { node, image: self.image.clone() });
+            }
+            sleep(Duration::from_millis(250)).await;
         }
         Err(DebugPodError::Timeout { node, events })
     }

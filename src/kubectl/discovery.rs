@@ -115,8 +115,10 @@ fn select_cluster(
         groups.entry(group_of(pod)).or_default().push(*pod);
     }
     let KubeContext { name, namespace, .. } = &context;
+    if groups.is_empty() {
+        return Err(no_pods(&context, selector));
+    }
     let group = match (groups.keys().exactly_one(), selector) {
-        _ if groups.is_empty() => return Err(no_pods(&context, selector)),
         (Ok(Some(group)), _) => *group,
         (_, Some(selector)) => selector,
         (_, None) => {
@@ -260,7 +262,10 @@ fn debug_mount(container: &Value, directory: &str) -> Option<(Value, String)> {
     let path =
         Path::new(root).join(text(&mount["subPath"])).join(Path::new(directory).strip_prefix(root).ok()?);
     let has_variable = directory.contains('$') || mount["subPathExpr"].is_string();
-    (!has_variable).then(|| (json!({"name": mount["name"], "mountPath": root}), quoted_path(&path)))
+    if has_variable {
+        return None;
+    }
+    Some((json!({"name": mount["name"], "mountPath": root}), quoted_path(&path)))
 }
 
 fn read_installation(pod: &Value) -> Installation {

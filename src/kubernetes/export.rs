@@ -93,7 +93,10 @@ pub fn split_namespaced_key<'a>(path: &'a [u8], namespace: &str) -> Option<(&'a 
         Some((first, rest)) => is_group_directory(first) && !rest.contains('/'),
         None => !is_group_directory(resource),
     };
-    is_resource.then_some((resource, str::from_utf8(&name[1..]).ok()?))
+    if !is_resource {
+        return None;
+    }
+    Some((resource, str::from_utf8(&name[1..]).ok()?))
 }
 
 /// The name of an API group has a dot. Services and endpoints share a directory.
@@ -114,39 +117,58 @@ pub fn apply_position(resource: &str) -> Option<usize> {
 
 /// Returns why an object must not be applied. For Endpoints, `service` is the Service with the same name.
 pub fn reason_to_leave_out(resource: &str, object: &Value, service: Option<&Value>) -> Option<ExportNote> {
-    let metadata = &object["metadata"];
-    let mut owners = items(&metadata["ownerReferences"]);
-    let is_controlled = match resource {
+    if is_controlled(resource, object) {
+        return Some(ExportNote::Controlled);
+    }
+    if is_automatic(resource, object, service) {
+        return Some(ExportNote::Automatic);
+    }
+    if is_finished(resource, object) {
+        return Some(ExportNote::Finished);
+    }
+    if object["metadata"]["deletionTimestamp"].is_string() {
+        return Some(ExportNote::BeingDeleted);
+    }
+    None
+}
+
+/// Returns whether the owner of the object makes it again.
+fn is_controlled(resource: &str, object: &Value) -> bool {
+    let mut owners = items(&object["metadata"]["ownerReferences"]);
+    match resource {
         // A controller would make these again with new passwords or without the data.
         "namespaces" | "secrets" => false,
         "persistentvolumeclaims" => owners.any(|owner| owner["kind"] == "Pod"),
         "pods" => owners.next().is_some(),
         _ => owners.any(|owner| owner["controller"] == true),
-    };
-    let is_automatic = match (resource, metadata["name"].as_str().unwrap_or_default()) {
+    }
+}
+
+/// Returns whether Kubernetes or a client makes the object again, although it has no owner.
+fn is_automatic(resource: &str, object: &Value, service: Option<&Value>) -> bool {
+    let metadata = &object["metadata"];
+    match (resource, metadata["name"].as_str().unwrap_or_default()) {
         ("leases", _) | ("configmaps", "kube-root-ca.crt" | "openshift-service-ca.crt") => true,
         ("serviceaccounts", "default") => {
-            let settings = ["imagePullSecrets", "automountServiceAccountToken"].map(|name| &object[name]);
-            settings.into_iter().chain([&metadata["labels"], &metadata["annotations"]]).all(Value::is_null)
+            object["imagePullSecrets"].is_null()
+                && object["automountServiceAccountToken"].is_null()
+                && metadata["labels"].is_null()
+                && metadata["annotations"].is_null()
         }
         ("services/endpoints", _) => service.is_some_and(|service| service["spec"]["selector"].is_object()),
         _ => false,
-    };
-    let is_finished = match resource {
+    }
+}
+
+fn is_finished(resource: &str, object: &Value) -> bool {
+    match resource {
         "pods" => matches!(object["status"]["phase"].as_str(), Some("Succeeded" | "Failed")),
         "jobs" => items(&object["status"]["conditions"]).any(|condition| {
             let ends = ["Complete", "Failed", "SuccessCriteriaMet", "FailureTarget"];
             condition["status"] == "True" && ends.iter().any(|end| condition["type"] == *end)
         }),
         _ => false,
-    };
-    let reasons = [
-        (is_controlled, ExportNote::Controlled),
-        (is_automatic, ExportNote::Automatic),
-        (is_finished, ExportNote::Finished),
-        (metadata["deletionTimestamp"].is_string(), ExportNote::BeingDeleted),
-    ];
-    reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
+    }
 }
 
 pub struct ObjectExport {
@@ -268,7 +290,7 @@ fn remove_assigned_addresses(service: &mut Value) -> Option<ExportNote> {
             remove(service, &format!("/spec/ports/{index}"), &["nodePort"]);
         }
     }
-    (service["spec"] != before).then_some(ExportNote::NewAddress)
+    if service["spec"] == before { None } else { Some(ExportNote::NewAddress) }
 }
 
 /// `field` is a path below `spec` in the format of `managedFields`.

@@ -392,7 +392,8 @@ impl Coach {
 
     /// Returns the paragraphs and their sources.
     fn debrief(&self) -> (Vec<String>, Vec<String>) {
-        let (mut lines, mut sources) = (Vec::new(), Vec::new());
+        let mut lines = Vec::new();
+        let mut sources = Vec::new();
         for (number, paragraph) in (1..).zip(&self.scenario.texts.debrief) {
             lines.push(format!("{} [{number}]", self.slots.fill_in_names(&paragraph.text)));
             for source in &paragraph.sources {

@@ -253,9 +253,11 @@ fn next_stage(before: FileState, now: FileState) -> Option<FileStage> {
         Some(FileStage::Defragmented)
     } else if now.compact_revision != before.compact_revision {
         Some(FileStage::Compacted)
+    } else if now.live_keys + 1 < before.live_keys {
+        // One key less does not count: each operation deletes its cluster lock.
+        Some(FileStage::Deleted)
     } else {
-        // Each operation deletes one key, its cluster lock.
-        (now.live_keys + 1 < before.live_keys).then_some(FileStage::Deleted)
+        None
     }
 }
 
@@ -274,7 +276,8 @@ fn read_page_map(db: &Path, last: Option<FileState>) -> Option<(FileState, FileM
     };
     let parts = contents.map.in_cells(MAP_PARTS).iter().map(percent_in_use).collect();
     let map = FileMap { stage: FileStage::Start, size: contents.size, in_use: contents.in_use, parts };
-    (open_db(db)?.0 == (inode, transaction)).then_some((state, map))
+    let has_changed = open_db(db)?.0 != (inode, transaction);
+    if has_changed { None } else { Some((state, map)) }
 }
 
 fn percent_in_use(part: &PageMapSlot) -> u8 {

@@ -87,8 +87,16 @@ impl ScenarioHistory {
         let listed = view.members.iter().filter(|m| m.listed).collect_vec();
         let is_healthy =
             view.leader.is_some() && !listed.is_empty() && listed.iter().all(|m| m.state.is_healthy());
-        self.healthy_since = is_healthy.then(|| self.healthy_since.unwrap_or(view.at));
-        self.no_alarm_since = view.alarms.is_empty().then(|| self.no_alarm_since.unwrap_or(view.at));
+        if is_healthy {
+            self.healthy_since.get_or_insert(view.at);
+        } else {
+            self.healthy_since = None;
+        }
+        if view.alarms.is_empty() {
+            self.no_alarm_since.get_or_insert(view.at);
+        } else {
+            self.no_alarm_since = None;
+        }
         self.max_keys = self.max_keys.max(count_keys(view).unwrap_or_default());
         self.lost_quorum |= matches!(view.outage(), Some(Outage::QuorumLost { .. }));
         self.learners.extend(listed.iter().filter(|m| m.learner).filter_map(|m| m.id));

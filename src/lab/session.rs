@@ -83,7 +83,8 @@ impl LabSession {
     pub async fn start(options: &SessionOptions) -> Result<Self, SandboxError> {
         let scenario = options.scenario;
         let slots = SlotAssignment::assign(scenario.cluster.members, options.seed);
-        let (version, launcher) = (options.version.clone(), options.launcher.clone());
+        let version = options.version.clone();
+        let launcher = options.launcher.clone();
         let mut controller =
             LabController::start(&scenario.cluster, version, launcher, slots.clone()).await?;
         let mut faults = scenario.faults;

@@ -91,8 +91,12 @@ impl PendingCall {
             self.outage += at.saturating_sub(self.observed_at);
         }
         self.observed_at = at;
-        let since = self.responding_since.filter(|(_, leader)| !self.needs_leader || *leader == view.leader);
-        self.responding_since = are_back.then(|| since.unwrap_or((at, view.leader)));
+        let has_new_leader = self.responding_since.is_some_and(|(_, leader)| leader != view.leader);
+        if !are_back {
+            self.responding_since = None;
+        } else if self.responding_since.is_none() || (self.needs_leader && has_new_leader) {
+            self.responding_since = Some((at, view.leader));
+        }
     }
 
     /// Returns whether it cannot be carried out any more. The time between two attempts of TCP grows with the
@@ -124,7 +128,7 @@ impl LostCall<'_> {
 
     /// Returns `None` while etcd may still carry the call out.
     pub fn fail_if_expired(&self, reason: impl Into<Sentence>) -> Option<StepOutcome> {
-        self.call.has_expired(self.at).then(|| self.fail(reason))
+        if self.call.has_expired(self.at) { Some(self.fail(reason)) } else { None }
     }
 }
 

@@ -186,13 +186,13 @@ pub(super) fn check_before(cluster: ClusterId, action: &StepAction, view: &StepI
 /// A change of members is checked later, with a member list that is known to be current.
 pub(super) fn already_done(action: &StepAction, view: &ClusterView) -> Option<&'static str> {
     match action {
-        StepAction::MoveLeader { to, .. } => {
-            (view.leader == Some(*to)).then_some("it was already the leader")
+        StepAction::MoveLeader { to, .. } if view.leader == Some(*to) => Some("it was already the leader"),
+        StepAction::Disarm { member, alarm, .. } if !is_raised(view, *member, *alarm) => {
+            Some("it was already disarmed")
         }
-        StepAction::Disarm { member, alarm, .. } => {
-            (!is_raised(view, *member, *alarm)).then_some("it was already disarmed")
-        }
-        StepAction::Compact { .. }
+        StepAction::MoveLeader { .. }
+        | StepAction::Disarm { .. }
+        | StepAction::Compact { .. }
         | StepAction::Defragment { .. }
         | StepAction::Snapshot { .. }
         | StepAction::HashCheck

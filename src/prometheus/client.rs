@@ -62,9 +62,13 @@ impl PrometheusClient {
         if !is_tls && !settings.is_loopback() && (settings.token_file.is_some() || settings.user.is_some()) {
             return Err(PrometheusError::ClearText { address: settings.address() });
         }
-        let (cacert, cert, key) = (settings.cacert.clone(), settings.cert.clone(), settings.key.clone());
-        let files = TlsFiles { cacert, cert, key, ..TlsFiles::default() };
-        let tls = https_config(is_tls.then_some(files), "--prometheus-")
+        let files = TlsFiles {
+            cacert: settings.cacert.clone(),
+            cert: settings.cert.clone(),
+            key: settings.key.clone(),
+            ..TlsFiles::default()
+        };
+        let tls = https_config(if is_tls { Some(files) } else { None }, "--prometheus-")
             .map_err(|error| PrometheusError::Tls { reason: printable(&error.to_string()).into_owned() })?;
         // The tenant and the client certificate would follow a redirect, even if the library removes the
         // token.
@@ -184,17 +188,22 @@ impl PrometheusClient {
             }
             body.extend_from_slice(&chunk);
         }
+        if response.status().is_success() {
+            return Ok(body);
+        }
+        Err(self.error(self.describe_refusal(&response, &body)))
+    }
+
+    fn describe_refusal(&self, response: &reqwest::Response, body: &[u8]) -> String {
         let status = response.status();
-        Err(self.error(match status {
-            _ if status.is_success() => return Ok(body),
-            _ if status.is_redirection() => {
-                let to = response.headers().get(LOCATION).and_then(|to| to.to_str().ok()).unwrap_or_default();
-                let to = self.secret_filter().quote(&without_secrets(to));
-                format!(
-                    "redirects to {to}, and etcdtop follows no redirect to another server: correct \
-                     --prometheus"
-                )
-            }
+        if status.is_redirection() {
+            let to = response.headers().get(LOCATION).and_then(|to| to.to_str().ok()).unwrap_or_default();
+            let to = self.secret_filter().quote(&without_secrets(to));
+            return format!(
+                "redirects to {to}, and etcdtop follows no redirect to another server: correct --prometheus"
+            );
+        }
+        match status {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => format!(
                 "refuses access ({status}): check --prometheus-token-file, --prometheus-user and \
                  --prometheus-tenant"
@@ -204,8 +213,8 @@ impl PrometheusClient {
                  Mimir with /prometheus"
                     .into()
             }
-            _ => format!("returned {status} ({}): check its log", read_error(&body, &self.secret_filter())),
-        }))
+            _ => format!("returned {status} ({}): check its log", read_error(body, &self.secret_filter())),
+        }
     }
 }
 
@@ -241,14 +250,17 @@ fn describe_failure(error: &reqwest::Error) -> String {
     let cause = cause(error);
     let cause = cause.split(" (os error").next().unwrap_or_default();
     let mut sources = std::iter::successors(error.source(), |&e| e.source());
-    let remedy = match cause.to_lowercase() {
-        _ if sources.any(<dyn Error>::is::<UntrustedServer>) => {
-            "if it is your Prometheus or tunnel, use a token or password file that you own"
-        }
-        _ if error.is_builder() => "a token and a tenant must be one line of ASCII",
-        text if text.contains("invalidcontenttype") => "this port has no TLS, so use http://",
-        text if text.contains("certificate") => "check --prometheus-cacert and --prometheus-cert",
-        _ => "check the URL, and that Prometheus runs",
+    let lowercase = cause.to_lowercase();
+    let remedy = if sources.any(<dyn Error>::is::<UntrustedServer>) {
+        "if it is your Prometheus or tunnel, use a token or password file that you own"
+    } else if error.is_builder() {
+        "a token and a tenant must be one line of ASCII"
+    } else if lowercase.contains("invalidcontenttype") {
+        "this port has no TLS, so use http://"
+    } else if lowercase.contains("certificate") {
+        "check --prometheus-cacert and --prometheus-cert"
+    } else {
+        "check the URL, and that Prometheus runs"
     };
     format!("cannot be read ({cause}): {remedy}")
 }

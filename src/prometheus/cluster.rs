@@ -49,7 +49,7 @@ pub(super) enum TargetKey {
 
 impl TargetKey {
     pub(super) fn new(id: Option<MemberId>, instance: &str) -> Self {
-        id.map_or_else(|| Self::Instance(instance.into()), Self::Id)
+        match id { Some(id) => Self::Id(id), None => Self::Instance(instance.into()) }
     }
 }
 
@@ -100,7 +100,7 @@ fn named_cluster(settings: &PrometheusSettings, values: &[String], differs: &[bo
     let own = values.iter().zip(differs).filter(|(value, differs)| **differs && !value.is_empty());
     let mut name = own.map(|(value, _)| value).join("/");
     if name.is_empty() {
-        name = values.iter().find(|value| !value.is_empty()).map_or_else(|| "etcd".into(), Clone::clone);
+        name = values.iter().find(|value| !value.is_empty()).map_or("etcd", String::as_str).into();
     }
     // An empty value is needed too: another cluster may differ only in that label.
     let labels = settings.cluster_labels.iter().zip(values);

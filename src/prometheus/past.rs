@@ -52,8 +52,8 @@ impl<'a> PastReader<'a> {
 
     /// Reads up to `span` before the end. Returns whether there were more samples.
     pub async fn read(&mut self, span: Duration) -> Result<bool, PrometheusError> {
-        let (from, count) =
-            (self.to.checked_sub(span).unwrap_or(Timestamp::UNIX_EPOCH), self.targets.count());
+        let from = self.to.checked_sub(span).unwrap_or(Timestamp::UNIX_EPOCH);
+        let count = self.targets.count();
         let range = [from, std::mem::replace(&mut self.from, from)];
         let step = read_range(self.client, self.cluster, range, &mut self.targets).await?;
         self.coarse_step = self.coarse_step.max(step);
@@ -105,27 +105,32 @@ impl<'a> PastReader<'a> {
         history.finish(self.to);
         let lacks_ids =
             members.iter().any(|m| m.id.is_none() && m.scrapes.iter().any(|s| s.sample.is_some()));
-        let notices = [
-            self.client.warning().map(|warning| warning.to_string()),
-            (duplicates == Some(Duplicates::Replicas)).then(|| {
+        let mut notices = Vec::new();
+        if let Some(warning) = self.client.warning() {
+            notices.push(warning.to_string());
+        }
+        if duplicates == Some(Duplicates::Replicas) {
+            notices.push(
                 "Prometheus has duplicate series, probably from two replicas: etcdtop counts each member \
                  once"
-                    .into()
-            }),
-            lacks_ids.then(|| {
+                    .into(),
+            );
+        }
+        if lacks_ids {
+            notices.push(
                 "Prometheus has no etcd_server_id, so the members have numbers instead of ids: let \
                  Prometheus store that metric"
-                    .into()
-            }),
-            self.coarse_step.map(|step| {
-                format!(
-                    "there were many changes, so some events are missing or up to {} late: replay a \
-                     shorter period",
-                    age(step)
-                )
-            }),
-        ];
-        Ok((history, notices.into_iter().flatten().collect()))
+                    .into(),
+            );
+        }
+        if let Some(step) = self.coarse_step {
+            notices.push(format!(
+                "there were many changes, so some events are missing or up to {} late: replay a \
+                 shorter period",
+                age(step)
+            ));
+        }
+        Ok((history, notices))
     }
 
     /// Fails like [`Self::views`].

@@ -105,7 +105,8 @@ const fn duration(seconds: i64) -> Duration {
 impl RangeReader<'_> {
     /// Reads everything raw if a target has at most `max_raw` scrapes.
     async fn read(&mut self, range: StepRange, max_raw: u64) -> Result<(), PrometheusError> {
-        let (up, has_leader) = (self.series(range, "up", ""), self.series(range, HAS_LEADER, ""));
+        let up = self.series(range, "up", "");
+        let has_leader = self.series(range, HAS_LEADER, "");
         let query = format!("max(count_over_time({up}) or count_over_time({has_leader}))");
         let mut counts = self.values(range, &query).await?;
         // The newest samples may be missing in a range query: VictoriaMetrics hides the last 30 s.

@@ -89,14 +89,23 @@ pub(super) fn read_series(
         return Err(error);
     }
     outcome.map_err(|_| foreign)?;
-    let warnings = response.warnings.map_or("[]", RawValue::get);
-    let parsed: Option<Option<Vec<String>>> =
-        if warnings.len() <= MAX_LABELS { serde_json::from_str(warnings).ok() } else { None };
+    Ok(first_warning(&response))
+}
+
+fn first_warning(response: &ResponseJson<'_>) -> Option<String> {
+    const UNREADABLE: &str = "unreadable warnings";
+    let json = response.warnings.map_or("[]", RawValue::get);
+    if json.len() > MAX_LABELS {
+        return Some(UNREADABLE.into());
+    }
+    let Ok(warnings) = serde_json::from_str::<Option<Vec<String>>>(json) else {
+        return Some(UNREADABLE.into());
+    };
     // Remarks about the query do not mean that data is missing.
-    let mut warnings =
-        parsed.map_or_else(|| vec!["unreadable warnings".to_owned()], Option::unwrap_or_default).into_iter();
-    let warning = warnings.find(|text| !text.starts_with("PromQL "));
-    Ok(warning.or_else(|| response.is_partial.then(|| "partial response".into())))
+    if let Some(warning) = warnings.into_iter().flatten().find(|text| !text.starts_with("PromQL ")) {
+        return Some(warning);
+    }
+    if response.is_partial { Some("partial response".into()) } else { None }
 }
 
 struct SeriesReader<F> {

@@ -39,11 +39,16 @@ pub async fn find_cluster(
     let own_ids: BTreeSet<_> = view.members.iter().filter_map(|m| m.id).collect();
     let instances: BTreeMap<_, _> =
         view.members.iter().flat_map(|m| instances_of(client.settings(), m).map(|i| (i, m.id))).collect();
-    let by_id = (!own_ids.is_empty()).then(|| ("etcd_server_id", "server_id", own_ids.iter().join("|")));
-    let pattern =
-        instances.keys().map(|i| i.replace('.', r"\.").replace('[', r"\[").replace(']', r"\]")).join("|");
-    let by_address = (!instances.is_empty()).then_some((HAS_LEADER, "instance", pattern));
-    for (metric, label, pattern) in by_id.into_iter().chain(by_address) {
+    let mut searches = Vec::new();
+    if !own_ids.is_empty() {
+        searches.push(("etcd_server_id", "server_id", own_ids.iter().join("|")));
+    }
+    if !instances.is_empty() {
+        let mut escaped =
+            instances.keys().map(|i| i.replace('.', r"\.").replace('[', r"\[").replace(']', r"\]"));
+        searches.push((HAS_LEADER, "instance", escaped.join("|")));
+    }
+    for (metric, label, pattern) in searches {
         for span in [RECENT.min(span), span].into_iter().dedup() {
             let found = list(client, metric, &format!("{label}=~{}", literal(&pattern)), at, span).await?;
             let Some(mut cluster) = only(found, "with these members")? else { continue };

@@ -147,7 +147,11 @@ impl Targets {
             let lines = exposition_lines(&mut series);
             let scrapes = self.scrapes.entry(target).or_default();
             for &at in good.union(&failed).filter(|at| from <= **at && **at <= to) {
-                let sample = (!failed.contains(&at)).then(|| Arc::new(read_sample(&series, &lines, at)));
+                let sample = if failed.contains(&at) {
+                    None
+                } else {
+                    Some(Arc::new(read_sample(&series, &lines, at)))
+                };
                 scrapes.insert(at, TargetScrape { at, interval, max_age, sample });
             }
         }
@@ -243,12 +247,14 @@ fn label<'a>(labels: &'a Labels, name: &str) -> &'a str {
 /// Replicas have different clocks, so a counter could go back if their scrapes were mixed.
 fn merge(targets: &[ScrapeRun<'_>]) -> (Vec<TargetScrape>, Duplicates) {
     let mut merged: BTreeMap<Timestamp, (usize, &TargetScrape)> = BTreeMap::new();
-    let (mut same, mut different) = (0, 0);
+    let mut same = 0;
+    let mut different = 0;
     for is_good in [true, false] {
         for (i, (_, scrapes)) in targets.iter().enumerate() {
             for scrape in scrapes.iter().filter(|scrape| scrape.sample.is_some() == is_good) {
                 let near = scrape.interval * 3 / 4;
-                let (from, to) = (scrape.at.checked_sub(near), scrape.at.checked_add(near));
+                let from = scrape.at.checked_sub(near);
+                let to = scrape.at.checked_add(near);
                 let mut others = merged.range(from.unwrap_or(scrape.at)..=to.unwrap_or(scrape.at));
                 match others
                     .find(|(_, (target, _))| *target != i)

@@ -50,7 +50,7 @@ impl<'a> MemberCursor<'a> {
 
     fn current(&self, at: Timestamp) -> Option<&'a TargetScrape> {
         let scrape = self.member.scrapes.get(self.next.checked_sub(1)?)?;
-        (time_between(scrape.at, at) <= scrape.max_age).then_some(scrape)
+        if time_between(scrape.at, at) <= scrape.max_age { Some(scrape) } else { None }
     }
 
     fn sample(&self, at: Timestamp) -> Option<&'a TargetSample> {
@@ -152,7 +152,8 @@ pub(super) fn for_each_view(
     if next_time(&cursors).is_none_or(|first| time_between(from, first) > first_max_age) {
         each(&last, Duration::ZERO);
     }
-    let (mut views, mut views_with_leaders) = (0, 0);
+    let mut views = 0;
+    let mut views_with_leaders = 0;
     while let Some(at) = next_time(&cursors) {
         for cursor in &mut cursors {
             cursor.advance(at);
@@ -260,19 +261,24 @@ fn row(cursor: &MemberCursor<'_>, reports: &PeerReports<'_>, last: &ClusterView)
         Some(id) => reports.is_member(id),
         None => is_target,
     };
+    if !is_member {
+        return None;
+    }
     // The peers can hear from a member a moment before its next scrape succeeds.
     let is_returning = cursor
         .upcoming()
         .is_some_and(|next| next.sample.is_some() && time_between(at, next.at) <= next.interval)
         && last.member(cursor.row_id).is_some_and(|m| m.state == MemberState::Unreachable);
     let since = if cursor.good[0].is_some() { cursor.failed_since } else { None };
-    let absence = match *id {
-        Some(id) if !is_returning && reports.is_running(id, since) => Absence::StillRunning,
-        _ if is_target => Absence::ScrapeFails,
-        _ => Absence::NotScraped,
+    let absence = if !is_returning && id.is_some_and(|id| reports.is_running(id, since)) {
+        Absence::StillRunning
+    } else if is_target {
+        Absence::ScrapeFails
+    } else {
+        Absence::NotScraped
     };
     let row = row_without_metrics(*id, name, at, absence);
     // As on the live dashboard, its last values stay.
     let MemberView { learner, status, status_at, metrics, metrics_at, .. } = last_good.unwrap_or_default();
-    is_member.then_some(MemberView { learner, status, status_at, metrics, metrics_at, ..row })
+    Some(MemberView { learner, status, status_at, metrics, metrics_at, ..row })
 }

@@ -41,15 +41,20 @@ pub(crate) fn unpack(value: &Value) -> Value {
 /// Returns the patch from `before` to `after`, which must be packed. The result is `None` if they are equal.
 pub fn diff(before: &Value, after: &Value) -> Option<Value> {
     let (Value::Object(old), Value::Object(new)) = (before, after) else {
-        return (before != after).then(|| after.clone());
+        return if before == after { None } else { Some(after.clone()) };
     };
     let removed = old.keys().filter(|key| !new.contains_key(*key));
     let mut patch: Map<_, _> = removed.map(|key| (key.clone(), Value::Null)).collect();
     for (key, value) in new {
-        let change = old.get(key).map_or_else(|| Some(value.clone()), |old| diff(old, value));
-        patch.extend(change.map(|change| (key.clone(), change)));
+        let change = match old.get(key) {
+            Some(old_value) => diff(old_value, value),
+            None => Some(value.clone()),
+        };
+        if let Some(change) = change {
+            patch.insert(key.clone(), change);
+        }
     }
-    (!patch.is_empty()).then_some(Value::Object(patch))
+    if patch.is_empty() { None } else { Some(Value::Object(patch)) }
 }
 
 /// Applies a patch from [`diff`]. Any JSON value is a valid patch.

@@ -1,4 +1,11 @@
 //! Reads recordings: first the headers of all records, then the entries from any position.
+//!
+//! A recording is one full view from time to time, with deltas and other entries between them. The records
+//! after a full view share one compressed stream. So after a damaged record, the reader skips to the next full
+//! view. A file can be hostile: the reader limits its memory, and escapes all texts.
+//!
+//! Example: a file has a full view, deltas 1 to 3, and a second full view. Delta 2 has a wrong checksum.
+//! The replay shows delta 1, and then the second full view.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -145,13 +152,20 @@ impl Recording {
         recording.read_records().map_err(|reason| RecordingError::Io { path: path.clone(), reason })?;
         let first_view = recording.records.iter().position(|r| r.kind == kind::FULL_VIEW);
         let Some(first_view) = first_view else { return Err(RecordingError::Empty(path)) };
+        recording.meta = recording.read_meta(first_view);
+        Ok(recording)
+    }
+
+    /// Returns the last description before the record with the index `end`.
+    fn read_meta(&self, end: usize) -> RecordingMeta {
+        let mut last = RecordingMeta::default();
         let mut cursor = Cursor::default();
-        while let Some((_, entry)) = cursor.next_before(&recording, first_view) {
+        while let Some((_, entry)) = cursor.next_before(self, end) {
             if let RecordingEntry::Meta(meta) = entry {
-                recording.meta = *meta;
+                last = *meta;
             }
         }
-        Ok(recording)
+        last
     }
 
     fn read_records(&mut self) -> io::Result<()> {
@@ -170,10 +184,11 @@ impl Recording {
     }
 
     fn add_record(&mut self, header: RecordHeader) {
-        let from_start = self.records.last().map_or(Duration::ZERO, |last| {
-            // The difference is negative if the clock was set back.
-            last.from_start.saturating_add(time_between(last.at, header.at))
-        });
+        let from_start = match self.records.last() {
+            // If the clock was set back, no time has passed.
+            Some(last) => last.from_start.saturating_add(time_between(last.at, header.at)),
+            None => Duration::ZERO,
+        };
         let RecordHeader { length, kind, at } = header;
         self.is_complete = kind == kind::END;
         self.records.push(RecordInfo { offset: self.end, length, kind, at, from_start });
@@ -195,7 +210,10 @@ impl Recording {
         record[..HEADER_SIZE].copy_from_slice(buffer);
         *buffer = record;
         let n = self.source.read(&mut buffer[HEADER_SIZE..], offset + HEADER_SIZE as u64)?;
-        Ok((n + HEADER_SIZE == header.total_size() && is_valid(buffer)).then_some(header))
+        if n + HEADER_SIZE != header.total_size() || !is_valid(buffer) {
+            return Ok(None);
+        }
+        Ok(Some(header))
     }
 
     /// Finds the next full view after a damage. The records before it need the damaged one.
@@ -208,22 +226,27 @@ impl Recording {
                 return Ok(None);
             }
             for i in 0..=n - HEADER_SIZE {
-                let is_full_view = RecordHeader::read(&window[i..]).is_some_and(|h| {
-                    // An earlier time shows that these bytes are not a header.
-                    h.kind == kind::FULL_VIEW && self.records.last().is_none_or(|r| h.at >= r.at)
-                });
-                if is_full_view {
-                    if self.record_at(from + i as u64, buffer)?.is_some() {
-                        return Ok(Some(from + i as u64));
-                    }
-                    *checked += buffer.len();
-                    if *checked > MAX_CHECKED {
-                        return Ok(None);
-                    }
+                if !self.may_start_full_view(&window[i..]) {
+                    continue;
+                }
+                let offset = from + i as u64;
+                if self.record_at(offset, buffer)?.is_some() {
+                    return Ok(Some(offset));
+                }
+                *checked += buffer.len();
+                if *checked > MAX_CHECKED {
+                    return Ok(None);
                 }
             }
+            // The windows overlap, so that no header is missed at a border.
             from += (n - HEADER_SIZE + 1) as u64;
         }
+    }
+
+    fn may_start_full_view(&self, bytes: &[u8]) -> bool {
+        let Some(header) = RecordHeader::read(bytes) else { return false };
+        // An earlier time shows that these bytes are not a header.
+        header.kind == kind::FULL_VIEW && self.records.last().is_none_or(|last| header.at >= last.at)
     }
 
     /// Returns the default if the first record is damaged.
@@ -281,7 +304,8 @@ impl Recording {
         if self.damaged > 0 {
             notices.push(format!("{} bytes are damaged and were skipped", self.damaged));
         }
-        if let bytes @ 1.. = self.trailing_bytes() {
+        let bytes = self.trailing_bytes();
+        if bytes > 0 {
             notices.push(format!("it is incomplete: its last {bytes} bytes are only a part of a record"));
         } else if !self.is_complete {
             notices.push("it is incomplete: etcdtop was killed, or is still recording".into());
@@ -316,18 +340,18 @@ impl Recording {
         let views = self.records.iter().filter(|r| matches!(r.kind, kind::FULL_VIEW | kind::DELTA));
         views.tuple_windows().filter_map(move |(a, b)| {
             let interval = b.from_start.saturating_sub(a.from_start);
-            let is_gap = interval > MIN_GAP && interval / 5 > usual_interval;
-            if !is_gap {
-                usual_interval = interval;
+            if interval > MIN_GAP && interval / 5 > usual_interval {
+                return Some((a.from_start, interval));
             }
-            is_gap.then_some((a.from_start, interval))
+            usual_interval = interval;
+            None
         })
     }
 
     fn payload(&self, record: &RecordInfo) -> Option<Vec<u8>> {
         let mut bytes = vec![0; record.length as usize];
         let n = self.source.read(&mut bytes, record.offset + HEADER_SIZE as u64).ok()?;
-        (n == bytes.len()).then_some(bytes)
+        if n == bytes.len() { Some(bytes) } else { None }
     }
 }
 
@@ -340,6 +364,12 @@ pub struct Cursor {
     /// No delta can be applied then.
     view: Option<Value>,
     memory: EntryMemory,
+}
+
+enum DecodedRecord {
+    /// A full view or a delta. The cursor now has the whole view.
+    View,
+    Other(Value),
 }
 
 impl Default for Cursor {
@@ -384,11 +414,13 @@ impl Cursor {
         end: usize,
     ) -> Option<(RecordInfo, RecordingEntry)> {
         loop {
-            let (record, value) = self.step(recording, end)?;
-            let value = match (value, &self.view) {
-                (Some(value), _) => value,
-                (None, Some(view)) if member_count(view) <= MAX_MEMBERS => unpack(view),
-                _ => continue,
+            let (record, decoded) = self.step(recording, end)?;
+            let value = match decoded {
+                DecodedRecord::Other(value) => value,
+                DecodedRecord::View => match &self.view {
+                    Some(view) if member_count(view) <= MAX_MEMBERS => unpack(view),
+                    _ => continue,
+                },
             };
             match RecordingEntry::from_json(record.kind, value) {
                 Ok(Some(entry)) => return Some((record, entry)),
@@ -400,28 +432,37 @@ impl Cursor {
     }
 
     /// Reads the next record that is not damaged.
-    /// Returns its JSON value, except for views: they update `self.view`.
-    fn step(&mut self, recording: &Recording, end: usize) -> Option<(RecordInfo, Option<Value>)> {
+    fn step(&mut self, recording: &Recording, end: usize) -> Option<(RecordInfo, DecodedRecord)> {
         while self.next < end {
             let record = *recording.records.get(self.next)?;
             self.next += 1;
-            if record.kind == kind::FULL_VIEW {
-                self.inflate.reset(false);
-            }
-            let value = self.decode(recording, &record);
-            match (record.kind, value, &mut self.view) {
-                (kind::FULL_VIEW, value, view) => *view = value,
-                (kind::DELTA, Some(patch), Some(view)) => apply(view, patch),
-                // The following deltas need this view.
-                (kind::DELTA, _, view) => *view = None,
-                (_, None, _) => continue,
-                (_, value, _) => return Some((record, value)),
-            }
-            if self.view.is_some() {
-                return Some((record, None));
+            if let Some(decoded) = self.read_record(recording, &record) {
+                return Some((record, decoded));
             }
         }
         None
+    }
+
+    /// Returns `None` for a damaged record, and for a delta without a view to which it applies.
+    fn read_record(&mut self, recording: &Recording, record: &RecordInfo) -> Option<DecodedRecord> {
+        match record.kind {
+            kind::FULL_VIEW => {
+                self.inflate.reset(false);
+                self.view = None;
+                self.view = Some(self.decode(recording, record)?);
+                Some(DecodedRecord::View)
+            }
+            kind::DELTA => {
+                let Some(patch) = self.decode(recording, record) else {
+                    // The following deltas need this one.
+                    self.view = None;
+                    return None;
+                };
+                apply(self.view.as_mut()?, patch);
+                Some(DecodedRecord::View)
+            }
+            _ => self.decode(recording, record).map(DecodedRecord::Other),
+        }
     }
 
     fn decode(&mut self, recording: &Recording, record: &RecordInfo) -> Option<Value> {
@@ -444,8 +485,12 @@ impl Cursor {
             read = usize::try_from(self.inflate.total_in() - start).ok()?;
             // With space left, the decompressor has stopped: at the end of the payload, or at an end mark
             // that etcdtop never writes.
-            if out.len() < out.capacity() && (read == payload.len() || status != Status::Ok) {
-                return (read == payload.len()).then_some(out);
+            let has_space_left = out.len() < out.capacity();
+            if has_space_left && read == payload.len() {
+                return Some(out);
+            }
+            if has_space_left && status != Status::Ok {
+                return None;
             }
             if out.len() > MAX_MEMORY {
                 return None;

@@ -103,7 +103,8 @@ impl WalReader {
         if kind == NORMAL_ENTRY && find_bytes(request, 2).is_some() {
             self.last_v2_entry = index;
         }
-        let (term, index) = (Term(term), RaftIndex(index));
+        let term = Term(term);
+        let index = RaftIndex(index);
         let position = &mut self.position;
         let has_gap = index.0 > position.last_index.0.saturating_add(1);
         position.is_complete &= !has_gap;

@@ -162,7 +162,7 @@ async fn print_sizes(
 ) -> Result<()> {
     let prefix = args.prefix.as_bytes();
     let format = output_format(settings);
-    let size = member.db_size.map_or_else(String::new, |size| format!(" ({size})"));
+    let size = member.db_size.map(|size| format!(" ({size})")).unwrap_or_default();
     stderr_line!("etcdtop: the sizes need a snapshot of {}{size}", member.name);
     let directories = TempDirectories::from_settings(settings);
     let sizes = read_sizes(member, directories, prefix.to_vec(), &watch::Sender::default()).await?;

@@ -83,12 +83,16 @@ fn parse_time(text: &str) -> Result<Timestamp> {
 }
 
 fn time_before(text: &str, now: &Zoned) -> Option<Timestamp> {
-    match (text.parse(), SeekTarget::parse(text)) {
-        _ if text == "now" => Some(now.timestamp()),
-        (Ok(at), _) => Some(at),
-        (_, Ok(SeekTarget::Back(ago))) => now.timestamp().checked_sub(ago).ok(),
-        (_, Ok(SeekTarget::Date(time))) => local_time(time, now),
-        (_, Ok(SeekTarget::Clock(hour, minute, second))) => {
+    if text == "now" {
+        return Some(now.timestamp());
+    }
+    if let Ok(at) = text.parse() {
+        return Some(at);
+    }
+    match SeekTarget::parse(text).ok()? {
+        SeekTarget::Back(ago) => now.timestamp().checked_sub(ago).ok(),
+        SeekTarget::Date(time) => local_time(time, now),
+        SeekTarget::Clock(hour, minute, second) => {
             let days = [now.date(), now.date().yesterday().ok()?];
             days.into_iter()
                 .filter_map(|day| local_time(day.at(hour, minute, second, 0), now))

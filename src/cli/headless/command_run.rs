@@ -104,8 +104,8 @@ impl CommandRun {
         let reason = message.to_string();
         self.exit = exit;
         self.result = result;
-        self.reason = (!reason.is_empty()).then_some(reason);
-        self.last_line = (self.reason.is_some() && exit != Exit::Done).then_some(message);
+        self.last_line = if reason.is_empty() || exit == Exit::Done { None } else { Some(message) };
+        self.reason = if reason.is_empty() { None } else { Some(reason) };
     }
 
     /// Adds a check to the plan of a dry run. A check that blocks makes it a refusal.

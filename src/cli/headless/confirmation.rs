@@ -98,7 +98,11 @@ fn check_yes(plan: &Plan, evidence: &ClusterEvidence) -> Result<(), Refusal> {
     }
     let mut changes = plan.steps.iter().filter_map(|s| s.action.member_change());
     let has_removal = changes.any(|change| matches!(change, MemberChange::RemoveMember { .. }));
-    if let Some(change) = plan.request.properties().risk.or(has_removal.then_some("a removal"))
+    let risky_change = match plan.request.properties().risk {
+        None if has_removal => Some("a removal"),
+        risk => risk,
+    };
+    if let Some(change) = risky_change
         && plan.checks.iter().any(|c| c.result == CheckResult::Warn)
     {
         let reason = format!("--yes does not confirm {change} with a warning");

@@ -259,7 +259,7 @@ fn format_bar(operation: &Operation, step_time: Duration, ascii: bool) -> (Strin
             };
             let progress = match operation.progress {
                 Progress::Unknown => {
-                    let of = estimate.map_or_else(String::new, |e| format!(" of ~{}", age(e)));
+                    let of = estimate.map(|e| format!(" of ~{}", age(e))).unwrap_or_default();
                     format!("{}{of}", age(step_time))
                 }
                 Progress::Verifying => match activity::newest() {
@@ -270,7 +270,7 @@ fn format_bar(operation: &Operation, step_time: Duration, ascii: bool) -> (Strin
             };
             format!("{}  {progress}", step.title)
         }
-        None => operation.waiting.as_ref().map_or_else(String::new, |reason| format!("waiting: {reason}")),
+        None => operation.waiting.as_ref().map(|reason| format!("waiting: {reason}")).unwrap_or_default(),
     };
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     let full = (((ended as f64 + share) / total as f64 * BAR_WIDTH as f64) as usize).min(BAR_WIDTH);

@@ -229,7 +229,8 @@ pub(super) fn print_jsonl(format: OutputFormat, event: &str, fields: impl Serial
 
 pub(super) fn print_plan_jsonl(format: OutputFormat, plan: &Plan) {
     let Plan { cluster, id, title, skipped, checks, .. } = plan;
-    let (title, steps) = (title.to_string(), planned_steps(plan));
+    let title = title.to_string();
+    let steps = planned_steps(plan);
     let skipped = skipped.iter().map(Sentence::to_string).collect();
     print_jsonl(
         format,

@@ -59,11 +59,13 @@ impl FollowedMember {
             Some(candidate) => candidate.member.name.clone(),
             None => id.to_string(),
         });
-        let wal = match log.member_id() {
-            // A record that etcd writes right now can look damaged.
-            _ if self.errors > 2 => WalState::Unreadable,
-            Some(_) => WalState::Readable,
-            None => WalState::Missing,
+        // A record that etcd writes right now can look damaged.
+        let wal = if self.errors > 2 {
+            WalState::Unreadable
+        } else if log.member_id().is_some() {
+            WalState::Readable
+        } else {
+            WalState::Missing
         };
         MemberLog {
             name: self.member.name.clone(),

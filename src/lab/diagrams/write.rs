@@ -49,11 +49,15 @@ impl WriteTracer {
             write.leader = Some(name.to_owned());
         });
         let result = leader.put_with_long_timeout(&permit(), MESSAGE_KEY, value).await.map(drop);
-        self.change(|write| match result {
+        self.change(|write| {
             // Another client has sent a newer put.
-            _ if write.receiver.is_some() => {}
-            Ok(()) => write.answered_after = Some(self.elapsed()),
-            Err(_) => write.has_failed = true,
+            if write.receiver.is_some() {
+                return;
+            }
+            match result {
+                Ok(()) => write.answered_after = Some(self.elapsed()),
+                Err(_) => write.has_failed = true,
+            }
         });
         result
     }

@@ -66,7 +66,8 @@ fn check_follower_caught_up(lab: &GoalContext<'_>) -> GoalResult {
 }
 
 fn observed_in_tour(lab: &GoalContext<'_>) -> Option<String> {
-    let (before, now) = (lab.step, lab.now);
+    let before = lab.step;
+    let now = lab.now;
     match lab.step_number {
         1 => Some(format!("The put raised the revision from {} to {}.", before.revision?.0, now.revision?.0)),
         2 => {

@@ -212,8 +212,10 @@ static QUORUM_LOST: Scenario = Scenario {
     ],
     lost: |lab| {
         let is_given_up = lab.now.voter_count() == 1 || lab.empty_members.contains(&lab.slots.name(A));
-        (lab.step_number < 3 && is_given_up)
-            .then(|| "{A} was given up, although its data was valid: starting it was enough".into())
+        if lab.step_number < 3 && is_given_up {
+            return Some("{A} was given up, although its data was valid: starting it was enough".into());
+        }
+        None
     },
     observed: observed_in_quorum_lost,
     ..scenario!("quorum-lost")

@@ -43,7 +43,10 @@ pub(super) fn lock_holder(path: &Path) -> Option<String> {
     let lock = files::open_own(path).ok()?;
     // A shared lock, so that two processes that only check do not see each other. It is released at once.
     let is_free = rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockShared).is_ok();
-    (!is_free).then(|| printable(files::read_to_string(path).unwrap_or_default().trim()).into_owned())
+    if is_free {
+        return None;
+    }
+    Some(printable(files::read_to_string(path).unwrap_or_default().trim()).into_owned())
 }
 
 /// Returns the name of this host and the id of its current boot: no process outlives a reboot.

@@ -163,7 +163,10 @@ impl Operation {
     /// Returns the running step and its start, if it runs on this member. A lost call may not run any more.
     pub(crate) fn step_on_member(&self, member: MemberId) -> Option<(&Step, Timestamp)> {
         let (_, step, since) = self.current()?;
-        (step.action.member() == Some(member) && !self.has_lost_call()).then_some((step, since))
+        if step.action.member() != Some(member) || self.has_lost_call() {
+            return None;
+        }
+        Some((step, since))
     }
 
     /// Returns whether the call of the running step has ended without an outcome.

@@ -82,7 +82,8 @@ impl LockRecord {
         step: Option<&Sentence>,
         announcement: Announcement,
     ) -> Self {
-        let (title, step_title) = (Some(title.clone()), step.cloned());
+        let title = Some(title.clone());
+        let step_title = step.cloned();
         Self {
             version: VERSION,
             holder,

@@ -33,7 +33,8 @@ impl PlanBuilder<'_> {
         if let (Some(now), Some(then)) = (now, then)
             && is_much_longer(then, now)
         {
-            let (now, then) = (latency(now), latency(then));
+            let now = latency(now);
+            let then = latency(then);
             self.add_consequence(sentence!(
                 "{} is far from the other voters: each write will wait about {then} for them, instead \
                  of {now}.",

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | m2 is slow, with a lag of 20 | met |
 //! | m2 is down or hung, or its lag is 5,000 or unknown | not yet |
-//! | m2 has never joined, or this host has no route to it (unless kubectl provides the route) | failed |
+//! | m2 has never joined, or its state is `OutOfReach` and it is not in a pod | failed |
 
 use std::fmt;
 

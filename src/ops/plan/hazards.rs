@@ -2,7 +2,8 @@
 //!
 //! The rule:
 //! 1. A cell of the table has two letters. The first is for a hazard of the step's own member, and the second
-//!    for any other hazard. I: ignore. W: warn. B: block. Q: block if the quorum needs the member, else warn.
+//!    for any other hazard. I: ignore. W: warn. B: block.
+//!    Q: the member counts as down. Block if the step then loses the quorum, else warn.
 //! 2. For each hazard, a plan gets the worst response of its steps. The steps after the removal of the
 //!    affected member do not count.
 //! 3. A hazard that is not measured now at most warns.

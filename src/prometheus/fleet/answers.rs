@@ -280,20 +280,27 @@ impl ClusterAnswers {
         for (number, row) in (1..).zip(&mut rows).filter(|(_, row)| row.state.is_responding()) {
             row.id.get_or_insert(MemberId(number));
         }
-        let problem = match leader_count(&rows) {
-            _ if self.has_too_many_members => {
-                Some(format!("more than {MAX_MEMBERS} members: the labels mix several clusters"))
-            }
-            leaders @ 2.. => Some(format!(
+        let problem = self.find_label_problem(&rows);
+        (cluster_view(at, rows, signs.alarms(&[])), problem)
+    }
+
+    fn find_label_problem(&self, rows: &[MemberView]) -> Option<String> {
+        if self.has_too_many_members {
+            return Some(format!("more than {MAX_MEMBERS} members: the labels mix several clusters"));
+        }
+        let leaders = leader_count(rows);
+        if leaders > 1 {
+            return Some(format!(
                 "{leaders} members are the leader: if this continues, the labels mix several clusters"
-            )),
-            _ if self.has_mixed_processes() => Some(
+            ));
+        }
+        if self.has_mixed_processes() {
+            return Some(
                 "two processes have the same member id or instance: if this continues, the labels mix \
                  several clusters"
                     .into(),
-            ),
-            _ => None,
-        };
-        (cluster_view(at, rows, signs.alarms(&[])), problem)
+            );
+        }
+        None
     }
 }

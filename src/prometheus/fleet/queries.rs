@@ -57,7 +57,9 @@ pub(super) fn queries(settings: &PrometheusSettings) -> Vec<(FleetQuery, String)
     let with = |metric, matchers| select(metric, &[matchers, settings.matchers()]);
     let all = |metric| with(metric, "");
     let of_member = |metric| format!("max by ({member}) ({})", all(metric));
-    let (has_leader, ids, up) = (all(HAS_LEADER), all("etcd_server_id"), all("up"));
+    let has_leader = all(HAS_LEADER);
+    let ids = all("etcd_server_id");
+    let up = all("up");
     let was_member = format!("count_over_time({has_leader}[1h])");
     // etcd's mixin finds its targets by this name too.
     // A job of another program has targets that are up, and no etcd metric.

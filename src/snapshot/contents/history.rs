@@ -57,9 +57,13 @@ fn last_write(file: &Snapshot, max_revision: Revision) -> Option<WriteSample> {
     let (at, record) = last_entry(file, b"key", &end_of(max_revision)).ok()??;
     let at = RevisionKey::read(&at)?;
     let kv = KeyValue::read(&record)?;
-    let put = (!at.tombstone).then(|| PutSample::new(Revision(kv.create_revision.cast_signed()), kv.value));
     // The record of `--bump-revision` has no key.
-    (!kv.key.is_empty()).then(|| WriteSample { key: kv.key.into(), revision: Revision(at.main), put })
+    if kv.key.is_empty() {
+        return None;
+    }
+    let create_revision = Revision(kv.create_revision.cast_signed());
+    let put = if at.tombstone { None } else { Some(PutSample::new(create_revision, kv.value)) };
+    Some(WriteSample { key: kv.key.into(), revision: Revision(at.main), put })
 }
 
 /// Compares the newest records that both files can have.

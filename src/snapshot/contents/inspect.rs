@@ -112,10 +112,11 @@ pub fn inspect(snapshot: &Snapshot) -> Result<SnapshotContents, Damage> {
     let page_size = snapshot.meta().page_size;
     let mut buckets = Vec::new();
     // The count starts with the two meta pages and the root.
-    let (mut defragmented, mut compacted) = (3, 3);
+    let mut defragmented = 3;
+    let mut compacted = 3;
     let mut total = BucketPart::new(&branches, None, page_size);
     for bucket in walker.buckets() {
-        let newest = (bucket.name == b"key").then_some(&newest);
+        let newest = if bucket.name == b"key" { Some(&newest) } else { None };
         let mut part = BucketPart::new(&branches, newest, page_size);
         walker.visit_bucket(
             &bucket,
@@ -129,11 +130,16 @@ pub fn inspect(snapshot: &Snapshot) -> Result<SnapshotContents, Damage> {
         total.append(part);
     }
     let used = (0..snapshot.pages()).filter(|page| walker.visited.contains(PageId(*page))).count() as u64;
-    let map = PageMap::new(snapshot.pages(), |page| match page {
-        _ if !walker.visited.contains(page) => None,
-        PageId(0 | 1) => Some(PageKind::Meta),
-        _ if branches.contains(page) => Some(PageKind::Branch),
-        _ => Some(PageKind::Leaf),
+    let map = PageMap::new(snapshot.pages(), |page| {
+        if !walker.visited.contains(page) {
+            None
+        } else if matches!(page, PageId(0 | 1)) {
+            Some(PageKind::Meta)
+        } else if branches.contains(page) {
+            Some(PageKind::Branch)
+        } else {
+            Some(PageKind::Leaf)
+        }
     });
     walker.finish()?;
     let pages =

@@ -34,7 +34,8 @@ pub fn estimate_largest_parts(snapshot: &Snapshot, deadline: Instant) -> Option<
     let Some(root) = root else { return Some(vec![(DbPart::OtherPages, 1.0)]) };
     let mut reader = snapshot.reader();
     let mut sums = LargestSums::<Vec<u8>, u64>::new(MAX_PREFIXES);
-    let (mut samples, mut total) = (0, 0_u64);
+    let mut samples = 0;
+    let mut total = 0_u64;
     while samples < MAX_SAMPLES && Instant::now() < deadline {
         let (id, leaves) = find_leaf(&mut reader, root, samples * POSITION_STEP % POSITIONS)?;
         let (header, page) = reader.page(id).ok()?;
@@ -69,7 +70,8 @@ pub fn estimate_largest_parts(snapshot: &Snapshot, deadline: Instant) -> Option<
 
 /// Returns the leaf at a position, and the number of leaves that it stands for (Knuth's estimate of a tree).
 fn find_leaf(reader: &mut PageReader<'_>, root: PageId, mut position: u64) -> Option<(PageId, u64)> {
-    let (mut id, mut leaves) = (root, 1_u64);
+    let mut id = root;
+    let mut leaves = 1_u64;
     for _ in 0..format::MAX_TREE_DEPTH {
         let (header, page) = reader.page(id).ok()?;
         if header.kind() == Some(PageKind::Leaf) {

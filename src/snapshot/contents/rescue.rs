@@ -90,7 +90,8 @@ impl RescueSearch<'_> {
 
     fn add_change(&mut self, key: &[u8], value: &[u8]) {
         let Some((change, kv)) = RevisionKey::read(key).zip(KeyValue::read(value)) else { return };
-        let (revision, result) = (Revision(change.main), &mut self.result);
+        let revision = Revision(change.main);
+        let result = &mut self.result;
         if kv.key != self.key || revision > self.max_revision || !kv.is_of(change) {
             return;
         }

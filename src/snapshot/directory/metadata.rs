@@ -264,15 +264,17 @@ impl SnapshotMetadata {
     pub(super) fn store_verify_result(directory: &Directory, snapshot: &Path, damages: &[Damage]) {
         let Ok(Some(metadata)) = Self::read_in(directory, snapshot) else { return };
         let is_damaged = !damages.is_empty();
-        let how = match (is_damaged, metadata.verified == Verification::Damaged) {
-            (true, false) => Verification::Damaged,
-            (false, true) => Verification::Full,
+        let was_damaged = metadata.verified == Verification::Damaged;
+        let how = if is_damaged && !was_damaged {
+            Verification::Damaged
+        } else if was_damaged && !is_damaged {
+            Verification::Full
+        } else if metadata.verified != Verification::Unknown && Self::is_older_than(directory, snapshot) {
             // Writes the same again, so that the metadata file is newer than the snapshot.
             // An unknown name would be lost.
-            _ if metadata.verified != Verification::Unknown && Self::is_older_than(directory, snapshot) => {
-                metadata.verified
-            }
-            _ => return,
+            metadata.verified
+        } else {
+            return;
         };
         let _ = Self { verified: how, ..metadata }.store_in(directory, snapshot);
     }

@@ -62,7 +62,8 @@ impl LeafScanner {
         if self.has_ended {
             return;
         }
-        let (mut summary, mut next_leaf) = (Vec::new(), 0);
+        let mut summary = Vec::new();
+        let mut next_leaf = 0;
         for start in (0..block.len()).step_by(self.page_size) {
             summary.clear();
             let id = PageId(self.offsets.len() as u64 - 1);
@@ -106,7 +107,8 @@ impl LeafScanner {
 /// Returns `None` if the leaf is not exactly as etcd writes those of the bucket `key`.
 fn summarize(leaf: &Leaf<'_>, hasher: &RandomState, summary: &mut Vec<u8>) -> Option<()> {
     let count = usize::from(leaf.header.count);
-    let (first, last) = (leaf.elements().next()??, leaf_element(leaf.page, count - 1)?);
+    let first = leaf.elements().next()??;
+    let last = leaf_element(leaf.page, count - 1)?;
     let start = HEADER_SIZE + count * ELEMENT_SIZE;
     let data = leaf.page.get(start..last.key_offset + last.key.len() + last.value.len())?;
     let crc = crc32c::crc32c(data) ^ append_zeros(0, data.len());
@@ -117,7 +119,8 @@ fn summarize(leaf: &Leaf<'_>, hasher: &RandomState, summary: &mut Vec<u8>) -> Op
         summary.push(u8::try_from(key.len()).ok()?);
         summary.extend(key);
     }
-    let (mut end, mut previous_key) = (start, &[][..]);
+    let mut end = start;
+    let mut previous_key = &[][..];
     for element in leaf.elements() {
         let e = element.filter(|e| !e.is_bucket && e.key_offset == end && previous_key < e.key)?;
         let revision = RevisionKey::read(e.key)?;

@@ -48,6 +48,7 @@ pub(super) fn run(global: &GlobalArgs, args: &DiagnoseArgs) -> Result<Exit> {
     }
     let is_complete = args.data_dir.is_none()
         || etcd.storage.report.as_ref().is_some_and(|d| d.wal.is_some() && d.db.is_some());
+    let status_without_problem = if is_complete { PluginStatus::Ok } else { PluginStatus::Unknown };
     let logs = read_logs(&args.log)?;
     let members = logs.iter().filter(|log| is_newest(log, &logs)).count();
     ensure!(args.data_dir.is_none() || members < 2, "with --data-dir, give only the log of that member");
@@ -74,15 +75,14 @@ pub(super) fn run(global: &GlobalArgs, args: &DiagnoseArgs) -> Result<Exit> {
     Ok(Exit::Plugin(match findings.first().map(|f| f.severity) {
         Some(Severity::Critical) => PluginStatus::Critical,
         Some(Severity::Warning) => PluginStatus::Warning,
-        _ if is_complete => PluginStatus::Ok,
-        _ => PluginStatus::Unknown,
+        _ => status_without_problem,
     }))
 }
 
 fn read_logs(paths: &[PathBuf]) -> Result<Vec<LogReport>> {
     // The user may be pasting the log.
-    let _activity =
-        paths.iter().all(|path| path.as_os_str() != "-").then(|| Activity::new("reading the log"));
+    let reads_stdin = paths.iter().any(|path| path.as_os_str() == "-");
+    let _activity = if reads_stdin { None } else { Some(Activity::new("reading the log")) };
     let logs = paths.iter().map(|path| read_named_log(path).wrap_err_with(|| path.display().to_string()));
     logs.flatten_ok().collect()
 }
@@ -156,10 +156,14 @@ fn describe_earlier(log: &LogReport, findings: &[Finding]) -> Vec<String> {
     lines.chain(failure.map(|error| format!("earlier: it has exited with: {}", error.quote))).collect()
 }
 
+/// A log can lack times.
+fn known_time(at: Timestamp) -> Option<Timestamp> {
+    if at == Timestamp::default() { None } else { Some(at) }
+}
+
 fn describe_error(log: &LogReport, error: &LogEntry) -> String {
-    // A log can lack times.
-    let [first_at, last_at] =
-        [error.first_at, error.last_at].map(|at| (at != Timestamp::default()).then_some(at));
+    let first_at = known_time(error.first_at);
+    let last_at = known_time(error.last_at);
     let lines = Tally { count: error.count, worst: None, first_at, last_at };
     format!("logged error: {} ({})", error.text, describe_lines(log, lines))
 }

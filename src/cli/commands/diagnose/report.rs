@@ -84,7 +84,8 @@ impl<'k> DiagnosisReport<'k> {
         sources: Sources<'_>,
     ) -> Self {
         let diagnosis = collector.diagnose(sources);
-        let (view, history) = (&collector.view, &collector.diagnoser.history);
+        let view = &collector.view;
+        let history = &collector.diagnoser.history;
         let recent = list_recent_events(view, history, &diagnosis, &collector.operations);
         let Diagnosis { verdict, findings, ended, signals, .. } = diagnosis;
         let mut members = view.members.iter().filter_map(|m| m.id);
@@ -176,15 +177,17 @@ impl<'k> DiagnosisReport<'k> {
         let name = &self.name;
         let health = view.describe_health();
         let has_members = view.member_count() > 0 && view.has_responses();
-        let mut out = match view.leader {
-            Some(leader) if has_members && (is_serving || is_cause_below) => {
-                row(&[&headline], format!("{name}: {health}, leader {}", view.name_of(leader)))
-            }
-            None if has_members && is_cause_below => {
-                row(&[&headline], format!("{name}: {health}, no leader"))
-            }
-            _ if is_cause_below => row(&[&headline], name),
-            _ => paragraph("", sentence!("{before}{}", verdict_line(&self.verdict))),
+        let mut out = if let Some(leader) = view.leader
+            && has_members
+            && (is_serving || is_cause_below)
+        {
+            row(&[&headline], format!("{name}: {health}, leader {}", view.name_of(leader)))
+        } else if is_cause_below && has_members {
+            row(&[&headline], format!("{name}: {health}, no leader"))
+        } else if is_cause_below {
+            row(&[&headline], name)
+        } else {
+            paragraph("", sentence!("{before}{}", verdict_line(&self.verdict)))
         };
         match &self.hashes {
             Some(Ok(comparison)) => out += &paragraph("", comparison.describe()),
@@ -263,7 +266,7 @@ impl<'k> DiagnosisReport<'k> {
     }
 
     fn format_this_host(&self, earlier: Option<&ThisHost>, explain: bool) -> String {
-        ThisHost::find(&self.view).map_or_else(String::new, |host| host.format(earlier, explain))
+        ThisHost::find(&self.view).map(|host| host.format(earlier, explain)).unwrap_or_default()
     }
 
     /// A finding is not gone if the files of this host have only given it a cause, or more exact words.

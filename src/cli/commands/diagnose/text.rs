@@ -82,11 +82,13 @@ pub(super) fn format_steps(evidence: &ClusterEvidence, next: &NextStep, keys: &K
     let mut out = String::new();
     for step in next.rows(&evidence.connection) {
         let commented = format!("{step}{comment}\n");
-        out += &match step {
-            StepRow::Text(text) => paragraph("  ", text),
-            _ if with_key.as_ref() == Some(&step) && fits_width(&commented, output_width()) => commented,
-            _ => format!("{step}\n"),
-        };
+        if let StepRow::Text(text) = step {
+            out += &paragraph("  ", text);
+        } else if with_key.as_ref() == Some(&step) && fits_width(&commented, output_width()) {
+            out += &commented;
+        } else {
+            out += &format!("{step}\n");
+        }
     }
     out
 }

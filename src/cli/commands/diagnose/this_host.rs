@@ -15,10 +15,13 @@ pub(super) struct ThisHost {
 
 impl ThisHost {
     pub(super) fn find(evidence: &ClusterEvidence) -> Option<Self> {
-        evidence.members.iter().find_map(|m| {
+        for m in &evidence.members {
             let sections = host_sections(evidence, m, &TimeZone::UTC);
-            (!sections.is_empty()).then(|| Self { member: m.label(), sections })
-        })
+            if !sections.is_empty() {
+                return Some(Self { member: m.label(), sections });
+            }
+        }
+        None
     }
 
     /// Returns the marked rows, or all rows with `explain`, except those that were printed for `earlier`.

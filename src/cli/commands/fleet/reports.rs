@@ -293,11 +293,16 @@ impl ContextResult<'_> {
                 (self.status().as_str(), cells, format!("{error:#}"))
             }
         };
-        let age = has_age.then(|| match &self.prometheus {
-            Some(source) => or_dash(source.scraped_at.map(|at| age(time_between(at, Timestamp::now())))),
-            None => "live".into(),
-        });
-        [vec![self.context.clone(), headline.to_owned()], cells, Vec::from_iter(age), vec![reason]].concat()
+        let mut row = vec![self.context.clone(), headline.to_owned()];
+        row.extend(cells);
+        if has_age {
+            row.push(match &self.prometheus {
+                Some(source) => or_dash(source.scraped_at.map(|at| age(time_between(at, Timestamp::now())))),
+                None => "live".into(),
+            });
+        }
+        row.push(reason);
+        row
     }
 }
 

@@ -278,7 +278,11 @@ async fn wait_for_result(name: String, mut child: Child, running: &SaveProcesses
         Some(SaveEvent::Error { reason }) => (Some(reason), None),
         None => (None, None),
     };
-    let error = (exit != Exit::Done).then(|| reason.unwrap_or_else(|| "it exited without a result".into()));
+    let error = if exit == Exit::Done {
+        None
+    } else {
+        Some(reason.unwrap_or_else(|| "it exited without a result".into()))
+    };
     let snapshot = path.as_deref().and_then(SnapshotMetadata::read_valid);
     SaveResult { context: name, path, snapshot, error, exit }
 }

@@ -151,17 +151,24 @@ impl Health {
     /// An unreachable cluster is critical for a monitoring system, not unknown.
     /// A learner does not count for the health of the cluster.
     pub fn status(&self) -> PluginStatus {
-        match self.verdict.kind {
-            _ if self.members.iter().all(|m| m.is_exempt) => PluginStatus::Unknown,
-            VerdictKind::Warning if self.members.iter().all(|m| m.is_learner) => PluginStatus::Warning,
-            // Only the peer check has reached the members that serve.
-            VerdictKind::Degraded if self.members.iter().all(|m| !m.state.is_responding()) => {
-                PluginStatus::Warning
-            }
-            _ if !self.members.iter().any(|m| m.is_working() && !m.is_learner) => PluginStatus::Critical,
-            VerdictKind::Healthy if self.members.iter().all(|m| m.is_working() || m.is_exempt) => {
-                PluginStatus::Ok
-            }
+        let members = &self.members;
+        let verdict = self.verdict.kind;
+        if members.iter().all(|m| m.is_exempt) {
+            return PluginStatus::Unknown;
+        }
+        if verdict == VerdictKind::Warning && members.iter().all(|m| m.is_learner) {
+            return PluginStatus::Warning;
+        }
+        // Only the peer check has reached the healthy members.
+        if verdict == VerdictKind::Degraded && members.iter().all(|m| !m.state.is_responding()) {
+            return PluginStatus::Warning;
+        }
+        let has_working_voter = members.iter().any(|m| m.is_working() && !m.is_learner);
+        if !has_working_voter {
+            return PluginStatus::Critical;
+        }
+        match verdict {
+            VerdictKind::Healthy if members.iter().all(|m| m.is_working() || m.is_exempt) => PluginStatus::Ok,
             VerdictKind::Healthy | VerdictKind::Warning | VerdictKind::Degraded => PluginStatus::Warning,
             _ => PluginStatus::Critical,
         }
@@ -211,7 +218,7 @@ impl Health {
     fn status_line(&self) -> String {
         let failed: Vec<_> = self.failed_reads().collect();
         let Some(first) = failed.first() else { return verdict_line(&self.verdict).to_string() };
-        let error = first.error.as_ref().map_or_else(String::new, |e| format!(": {}", printable(e)));
+        let error = first.error.as_ref().map(|e| format!(": {}", printable(e))).unwrap_or_default();
         if failed.len() == self.members.len() {
             format!("all reads fail{error}")
         } else {

@@ -78,10 +78,14 @@ pub fn run(global: &GlobalArgs, args: &UpgradeCheckArgs) -> Result<Exit> {
 
 impl UpgradeReport {
     const fn status(&self) -> PluginStatus {
+        if matches!(self.severity, Some(Severity::Critical)) {
+            return PluginStatus::Critical;
+        }
+        // A script that accepts warnings must not accept a check that could have been critical.
+        if !self.complete {
+            return PluginStatus::Unknown;
+        }
         match self.severity {
-            Some(Severity::Critical) => PluginStatus::Critical,
-            // A script that accepts warnings must not accept a check that could have been critical.
-            _ if !self.complete => PluginStatus::Unknown,
             Some(Severity::Warning) => PluginStatus::Warning,
             _ => PluginStatus::Ok,
         }

@@ -130,7 +130,7 @@ async fn read_kept(
     args: &WritersArgs,
 ) -> Result<WriteReport, KeysError> {
     let member = Activity::new("connecting").run(reader.connect()).await?;
-    let size = member.db_size.map_or_else(String::new, |size| format!(" ({size})"));
+    let size = member.db_size.map(|size| format!(" ({size})")).unwrap_or_default();
     stderr_line!(
         "etcdtop: NOSPACE stops all puts. Reading a snapshot of {}{size} to find the earlier writers; Ctrl-C \
          skips this",

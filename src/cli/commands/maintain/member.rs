@@ -1,4 +1,10 @@
 //! `etcdtop member`: lists, adds, promotes, updates, removes and replaces members.
+//!
+//! A repeated command must never remove a second member. So a name can also mean a member that the journal
+//! knows as removed.
+//!
+//! Example: `member replace m3` has removed m3, has added a new m3, and was interrupted. The same command
+//! resumes that replacement. To replace the new m3, the user must give its id.
 
 use clap::{Args, Subcommand, ValueHint};
 use color_eyre::Result;
@@ -148,29 +154,45 @@ fn removal(
     text: &str,
     history: impl FnOnce(&ClusterView) -> Result<OperationHistory>,
 ) -> Result<MemberRequest> {
-    let found = find_member(view, text)
-        .map(|member| MemberRequest::Remove { member, name: view.full_name_of(member) });
-    if found.is_ok() && !is_short_name(view, text) {
-        return found;
-    }
     // A member that was never started has no name, so the user can mean that one.
-    let is_ambiguous = view.members.iter().any(|m| m.name.raw() == text || m.listed && m.name.is_empty());
-    let earlier = history(view)?.operations.into_iter().find_map(|past| {
-        let PlanRequest::Member(MemberRequest::Remove { member, name }) = past.request? else { return None };
-        let is_meant = if found.is_ok() {
-            name == text
-        } else {
-            is_former_name(view, &name, text) && !is_ambiguous || member.to_string() == text
-        };
-        (is_meant && listed(view, member).is_none()).then_some(MemberRequest::Remove { member, name })
-    });
-    match earlier {
-        Some(_) if found.is_ok() && is_ambiguous => {
-            Err(usage_error!("{text:?} is also the name of a removed member: use a full name or an id"))
+    let is_ambiguous = view.members.iter().any(|m| m.name.raw() == text || (m.listed && m.name.is_empty()));
+    let member = match find_member(view, text) {
+        Ok(member) => member,
+        Err(not_found) => {
+            let earlier = find_earlier_removal(history(view)?, view, |id, name| {
+                id.to_string() == text || (!is_ambiguous && is_former_name(view, name, text))
+            });
+            return earlier.ok_or(not_found);
         }
-        Some(request) => Ok(request),
-        None => found,
+    };
+    if is_short_name(view, text)
+        && let Some(earlier) = find_earlier_removal(history(view)?, view, |_, name| name == text)
+    {
+        if is_ambiguous {
+            return Err(usage_error!(
+                "{text:?} is also the name of a removed member: use a full name or an id"
+            ));
+        }
+        return Ok(earlier);
     }
+    Ok(MemberRequest::Remove { member, name: view.full_name_of(member) })
+}
+
+/// Returns the first request that has removed a member whose id and name `is_meant` accepts.
+fn find_earlier_removal(
+    history: OperationHistory,
+    view: &ClusterView,
+    is_meant: impl Fn(MemberId, &str) -> bool,
+) -> Option<MemberRequest> {
+    for past in history.operations {
+        if let Some(PlanRequest::Member(MemberRequest::Remove { member, name })) = past.request
+            && is_meant(member, &name)
+            && listed(view, member).is_none()
+        {
+            return Some(MemberRequest::Remove { member, name });
+        }
+    }
+    None
 }
 
 /// After the removal of `cp1`, that is the short name of `cp1.example.com`.
@@ -235,27 +257,29 @@ fn unfinished_replacement<'a>(
     text: &str,
 ) -> Option<&'a MemberRequest> {
     let found = find_member(view, text).ok().filter(|id| listed(view, *id).is_some());
-    let (index, request, old, new) =
-        history.operations.iter().enumerate().rev().find_map(|(index, past)| {
-            let Some(PlanRequest::Member(request @ MemberRequest::Replace { member, name, new })) =
-                &past.request
-            else {
-                return None;
-            };
-            let is_meant = match found {
-                Some(_) if name == text && is_short_name(view, text) => true,
-                Some(id) => {
-                    id.to_string() != text && member_at(view, &new.peer_urls).is_some_and(|m| m.id == found)
-                }
-                None => is_former_name(view, name, text) || member.to_string() == text,
-            };
-            is_meant.then_some((index, request, *member, new))
-        })?;
-    // `member add` and `member promote` can finish it too.
-    let is_done = history.operations[index..]
-        .iter()
-        .any(|past| past.end == Some(OperationOutcome::Done) && past.has_promoted(&new.peer_urls));
-    (!is_done && listed(view, old).is_none()).then_some(request)
+    for (index, past) in history.operations.iter().enumerate().rev() {
+        let Some(PlanRequest::Member(request)) = &past.request else { continue };
+        let MemberRequest::Replace { member: old, name, new } = request else { continue };
+        let is_meant = match found {
+            Some(id) => {
+                let is_new_member = member_at(view, &new.peer_urls).is_some_and(|m| m.id == Some(id));
+                (name == text && is_short_name(view, text)) || (is_new_member && id.to_string() != text)
+            }
+            None => is_former_name(view, name, text) || old.to_string() == text,
+        };
+        if !is_meant {
+            continue;
+        }
+        // `member add` and `member promote` can finish it too.
+        let is_done = history.operations[index..]
+            .iter()
+            .any(|past| past.end == Some(OperationOutcome::Done) && past.has_promoted(&new.peer_urls));
+        if is_done || listed(view, *old).is_some() {
+            return None;
+        }
+        return Some(request);
+    }
+    None
 }
 
 fn list(settings: &Settings) -> Result<Exit> {

@@ -163,8 +163,9 @@ impl RuleParser<'_> {
     fn word(&mut self) -> Result<RuleValue, DefragRuleError> {
         let Variables { size, in_use, quota } = *self.variables;
         let is_fragmented = fragmentation(size, in_use, quota).is_some();
-        let (size, in_use, quota) =
-            (size.as_f64(), in_use.as_f64(), quota.map_or(f64::INFINITY, Bytes::as_f64));
+        let size = size.as_f64();
+        let in_use = in_use.as_f64();
+        let quota = quota.map_or(f64::INFINITY, Bytes::as_f64);
         let rest = self.rest();
         let end =
             rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '.' && c != '_').unwrap_or(rest.len());

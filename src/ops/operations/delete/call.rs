@@ -142,7 +142,8 @@ impl Deletion<'_> {
             Err(error) if error.is_no_space() => OLD_RELEASE.into(),
             Err(error) => error.to_string(),
         };
-        let (done, of) = (thousands(self.deleted()), quantity(self.size.keys, "key"));
+        let done = thousands(self.deleted());
+        let of = quantity(self.size.keys, "key");
         Err(EtcdError::Incomplete { reason: format!("etcd confirmed {done} of {of} as deleted; {reason}") })
     }
 

@@ -40,7 +40,7 @@ impl PageCursor {
             return;
         }
         let end = self.window.end();
-        self.start = (end != self.target.end()).then_some(end);
+        self.start = if end == self.target.end() { None } else { Some(end) };
         // Without a last byte of 0xff the window still has the same end.
         while self.window.key.pop() == Some(0xff) {}
     }

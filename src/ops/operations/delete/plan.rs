@@ -116,9 +116,12 @@ pub fn check_before(cluster: ClusterId, evidence: &ClusterEvidence) -> Condition
 /// No poll shows the outcome of a deletion, so the engine sends it again. Under CORRUPT it cannot do that.
 pub fn resolve(lost: &LostCall<'_>) -> Option<StepOutcome> {
     let Condition::Failed(refusal) = no_corrupt(lost.now) else { return None };
+    if !lost.call.has_expired(lost.at) {
+        return None;
+    }
     let reason =
         sentence!("{}; some of the keys may still exist; {}", lost.call.error.to_string(), refusal.line());
-    lost.call.has_expired(lost.at).then_some(StepOutcome::Unknown(reason))
+    Some(StepOutcome::Unknown(reason))
 }
 
 /// The snapshot before a deletion must contain the counted keys, so its member must have applied their

@@ -11,6 +11,7 @@
 //! | remove a learner | nothing |
 //! | remove a voter | It is neither the leader nor the only voter. If it may be healthy, all others are ready. |
 //!
+//! A member of another host cannot be added while a voter has only etcd's default peer URL, on localhost.
 //! A change that the member list already shows needs only a leader.
 //!
 //! Example: m1 leads, m2 is healthy, and m3 is down. m3 can be removed. m2 cannot, because m3 is not ready.

@@ -63,19 +63,19 @@ impl PlanBuilder<'_> {
     }
 
     fn usage_checks(&mut self, usage: ClusterUsage) {
-        match usage.keys {
-            _ if usage.has_kubernetes_keys => self.warn(
+        if usage.has_kubernetes_keys {
+            self.warn(
                 "Kubernetes uses this cluster: under the load, API requests can time out and controllers \
                  can restart",
-            ),
-            Some(0) => self.pass("the cluster has no keys"),
-            Some(keys) => {
-                let keys = quantity(keys, "key");
-                self.warn(format!("the cluster has {keys}, so clients may depend on it"));
-            }
-            None => self.warn(
+            );
+        } else if usage.keys == Some(0) {
+            self.pass("the cluster has no keys");
+        } else if let Some(keys) = usage.keys {
+            self.warn(format!("the cluster has {}, so clients may depend on it", quantity(keys, "key")));
+        } else {
+            self.warn(
                 "this user may not read all keys, so it is unknown whether clients depend on the cluster",
-            ),
+            );
         }
         let time = span(OBSERVATION_TIME);
         match usage.writes {

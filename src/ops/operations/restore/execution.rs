@@ -178,7 +178,8 @@ impl<'a> RestoreRun<'a> {
         if let Some(damage) = report.damages.into_iter().next() {
             return Err(RestoreRunError::Damaged(damage));
         }
-        let (found, expected) = (report.status.revision.0, restore.newest_revision().0);
+        let found = report.status.revision.0;
+        let expected = restore.newest_revision().0;
         if found != expected {
             return Err(RestoreRunError::WrongRevision { found, expected });
         }

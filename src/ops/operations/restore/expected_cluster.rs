@@ -7,6 +7,7 @@
 //!    counts. If both are unknown, it is enough that at most one old voter is left.
 //! 3. Its revision is lower than that of the old cluster.
 //! 4. The old cluster was below the revision of the chosen data, and this one has reached it.
+//!    This counts only if the old cluster had a quorum, or a single voter.
 //!
 //! The new cluster must have at least the revision of the chosen data, and no other writes.
 //!

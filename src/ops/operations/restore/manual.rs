@@ -73,7 +73,7 @@ impl ManualRecovery {
         let mut reader = DataReader::default();
         let is_running = data.is_database_open().unwrap_or(false);
         // The files of a running member can change during the read.
-        let report = (!is_running).then(|| reader.read(&data.database(), &wal));
+        let report = if is_running { None } else { Some(reader.read(&data.database(), &wal)) };
         let files = MemberFiles {
             data: &data,
             wal: &wal,

@@ -121,7 +121,6 @@ impl RestoreReport {
                     .into(),
             );
         }
-        let is_stopped_pod = restore.moved_manifest.is_some();
         let start = restore.installation().stopped().start_advice();
         let start = if moves_pods { String::new() } else { format!("Now {start}. ") };
         let when = if restore.members.len() > 1 { "When all members run," } else { "Then" };
@@ -139,18 +138,12 @@ impl RestoreReport {
             self.next.push(text.into());
             self.next.push(format!("  {command}"));
         }
-        self.next.extend(match restore.platform {
-            _ if moves_pods => Some("Then restart every kubelet.".into()),
-            Platform::Other => None,
-            _ if is_stopped_pod => {
-                Some("Then restart API server, controller-manager, scheduler and every kubelet.".into())
-            }
-            _ => Some(
-                "Only then start the API servers. Restart controller-manager, scheduler and every kubelet."
-                    .into(),
-            ),
-        });
-        self.next.extend(restore.request.survivor.iter().flat_map(|survivor| survivor.next_steps(flags)));
+        if let Some(advice) = advise_on_kubernetes(restore) {
+            self.next.push(advice.into());
+        }
+        if let Some(survivor) = &restore.request.survivor {
+            self.next.extend(survivor.next_steps(flags));
+        }
         let wal = restore.wal_dir.as_ref().map(|wal| format!(" and {}/restore-{id}", wal.display()));
         let directory = restore.data.restore_directory(&id);
         self.next.push(format!("Old data: {}{}.", directory.display(), wal.unwrap_or_default()));
@@ -171,4 +164,18 @@ fn connection_after(restore: &MemberRestore) -> ConnectionFlags {
         return ConnectionFlags { is_sudo: given.is_sudo, ..ConnectionFlags::of_endpoints(endpoint.raw()) };
     }
     given.clone()
+}
+
+/// Returns the restarts that clear the caches of Kubernetes, except those that the restore has done itself.
+fn advise_on_kubernetes(restore: &MemberRestore) -> Option<&'static str> {
+    if restore.request.moves_pods {
+        return Some("Then restart every kubelet.");
+    }
+    if restore.platform == Platform::Other {
+        return None;
+    }
+    if restore.moved_manifest.is_some() {
+        return Some("Then restart API server, controller-manager, scheduler and every kubelet.");
+    }
+    Some("Only then start the API servers. Restart controller-manager, scheduler and every kubelet.")
 }

@@ -268,7 +268,7 @@ fn finalize(
     let report =
         rename_part(&part.directory, &part.path, &new).map_err(|e| disk_error("cannot name", file, &e))?;
     let keys =
-        metadata.status.as_ref().map_or_else(String::new, |s| format!(", {}", quantity(s.total_key, "key")));
+        metadata.status.as_ref().map(|s| format!(", {}", quantity(s.total_key, "key"))).unwrap_or_default();
     let verified = if metadata.verified == Verification::Fast { "checksum" } else { "every byte" };
     let note = format!(
         "{} in {}, revision {}{keys}, etcd hash {}, {verified} verified",

@@ -91,13 +91,13 @@ async fn read_stores(
     let mut stores = Vec::new();
     for m in members {
         let label = m.label();
-        let lists = match directories {
-            _ if !m.state.is_responding() => Err(m.describe_state().to_string()),
-            Some(directories) => read_lists(reader, m, directories).await.map_err(|e| e.to_string()),
-            None => {
-                let size = m.db_size().map_or_else(String::new, |size| format!(" ({size})"));
-                Err(format!("--no-snapshots skips the snapshot of {label}{size}"))
-            }
+        let lists = if !m.state.is_responding() {
+            Err(m.describe_state().to_string())
+        } else if let Some(directories) = directories {
+            read_lists(reader, m, directories).await.map_err(|e| e.to_string())
+        } else {
+            let size = m.db_size().map(|size| format!(" ({size})")).unwrap_or_default();
+            Err(format!("--no-snapshots skips the snapshot of {label}{size}"))
         };
         stores.push(MemberStores { label, is_upgraded: false, lists, v2: read_v2(&reader.dialer, m).await });
     }
