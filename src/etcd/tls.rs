@@ -341,7 +341,10 @@ pub(super) fn explain(error: &RustlsError, expected_name: &str, own_defect: Opti
         // Go has the same alert for several defects, and with TLS 1.2 for a missing certificate.
         RustlsError::AlertReceived(
             alert @ (AlertDescription::BadCertificate | AlertDescription::CertificateExpired),
-        ) => match own_defect { Some(defect) => defect.explain(), None => explain_alert(*alert) },
+        ) => match own_defect {
+            Some(defect) => defect.explain(),
+            None => explain_alert(*alert),
+        },
         RustlsError::AlertReceived(alert) => explain_alert(*alert),
         RustlsError::InvalidMessage(InvalidMessage::InvalidContentType) => {
             EtcdError::tls("the server does not use TLS on this port", Some("use http://"))

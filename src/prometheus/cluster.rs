@@ -49,7 +49,10 @@ pub(super) enum TargetKey {
 
 impl TargetKey {
     pub(super) fn new(id: Option<MemberId>, instance: &str) -> Self {
-        match id { Some(id) => Self::Id(id), None => Self::Instance(instance.into()) }
+        match id {
+            Some(id) => Self::Id(id),
+            None => Self::Instance(instance.into()),
+        }
     }
 }
 

@@ -95,7 +95,7 @@ impl<'a> PastReader<'a> {
         let members = self.targets.members(self.cluster)?;
         let duplicates = members.iter().map(|member| member.duplicates).max();
         let mut history = PastHistory::default();
-        let has_several_leaders = for_each_view(&members, [self.start(), self.to], |view, max_age| {
+        let has_several_leaders = for_each_view(&members, self.start(), self.to, |view, max_age| {
             history.push(view, max_age);
             each(view);
         });

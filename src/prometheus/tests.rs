@@ -53,7 +53,7 @@ impl Samples {
         self.0.into_iter().for_each(|(labels, points)| response.add(Series { labels, points }).unwrap());
         targets.add(response, &cluster, None, [at(0), at(100)]).unwrap();
         let (mut before, mut events) = (ClusterEvidence::default(), Vec::new());
-        for_each_view(&targets.members(&cluster).unwrap(), [at(0), at(100)], |view, _| {
+        for_each_view(&targets.members(&cluster).unwrap(), at(0), at(100), |view, _| {
             let verdicts = (&assess_cluster(&before), &assess_cluster(view));
             let second = view.at.duration_since(at(0)).as_secs();
             events.extend(

@@ -142,7 +142,8 @@ impl PeerReports<'_> {
 /// Returns whether most views had several leaders. Then the members belong to several clusters.
 pub(super) fn for_each_view(
     members: &[MemberScrapes],
-    [from, to]: [Timestamp; 2],
+    from: Timestamp,
+    to: Timestamp,
     mut each: impl FnMut(&ClusterEvidence, Duration),
 ) -> bool {
     let mut cursors: Vec<MemberCursor<'_>> =
@@ -153,7 +154,7 @@ pub(super) fn for_each_view(
         each(&last, Duration::ZERO);
     }
     let mut views = 0;
-    let mut views_with_leaders = 0;
+    let mut views_with_several_leaders = 0;
     while let Some(at) = next_time(&cursors) {
         for cursor in &mut cursors {
             cursor.advance(at);
@@ -179,7 +180,7 @@ pub(super) fn for_each_view(
                 cursor.is_pending = false;
             }
             views += 1;
-            views_with_leaders += usize::from(has_several_leaders);
+            views_with_several_leaders += usize::from(has_several_leaders);
             last = view;
         }
         if has_gap {
@@ -187,7 +188,7 @@ pub(super) fn for_each_view(
             each(&last, Duration::ZERO);
         }
     }
-    views_with_leaders > 2 && views_with_leaders * 2 > views
+    views_with_several_leaders > 2 && views_with_several_leaders * 2 > views
 }
 
 fn next_time(cursors: &[MemberCursor<'_>]) -> Option<Timestamp> {

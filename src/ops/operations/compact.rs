@@ -1,4 +1,10 @@
 //! Compaction: removes old revisions.
+//!
+//! A compaction needs a leader, and a revision that is not in the future. A revision that is already compacted
+//! gives a plan without steps. A voter that is down only gets a warning.
+//!
+//! Example: the current revision is 5,000, and the compact revision is 4,500. `--keep 100` compacts to 4,900.
+//! `--keep 1000` has nothing to do.
 
 use crate::model::keys::revisions::format_revision;
 use crate::model::units::thousands;
@@ -59,6 +65,12 @@ impl PlanBuilder<'_> {
         self.compact_step(revision);
         let pass_line = format!("revision {} can be compacted", format_revision(revision));
         self.require(check_before(self.plan.cluster, &self.input.view, revision), pass_line);
+        self.down_voter_check();
+        self.snapshot_check();
+        Ok(())
+    }
+
+    fn down_voter_check(&mut self) {
         // A member that is only unreachable from this host can be healthy.
         let mut down = self.voters();
         down.retain(|m| !m.state.is_responding() && m.state != MemberState::OutOfReach);
@@ -76,8 +88,6 @@ impl PlanBuilder<'_> {
                 Part::members(out_of_reach)
             ));
         }
-        self.snapshot_check();
-        Ok(())
     }
 
     pub fn compact_step(&mut self, revision: Revision) {

@@ -173,7 +173,10 @@ pub(in crate::ops) fn reclaim_commands(evidence: &ClusterEvidence, deleted_at: O
     if evidence.has_no_space() {
         return evidence.connection.etcdtop("recover nospace");
     }
-    let range = match deleted_at { Some(at) => format!("--revision {}", at.0), None => "--keep 0".into() };
+    let range = match deleted_at {
+        Some(at) => format!("--revision {}", at.0),
+        None => "--keep 0".into(),
+    };
     format!(
         "{} && {}",
         evidence.connection.etcdtop(&format!("compact {range}")),

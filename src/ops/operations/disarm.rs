@@ -1,4 +1,13 @@
 //! Disarms the alarms NOSPACE and CORRUPT. A `member` of `None` means all members that raise the alarm.
+//!
+//! The rule:
+//! 1. Disarming needs a leader.
+//! 2. If CORRUPT is raised, the plan disarms only that alarm, and the user must confirm it by name.
+//! 3. NOSPACE is disarmed only while each db size is below 90% of its quota, or the share that the user has set.
+//!    A member that does not respond, or has an unknown quota, only gets a warning.
+//!
+//! Example: the db of m2 still has the size of its quota, but only a tenth is in use. The plan is blocked, and
+//! advises a defragmentation.
 
 use crate::advice::cluster::advise_on_hidden;
 use crate::advice::next_step::NextStep;
@@ -12,7 +21,7 @@ use crate::model::{
 use crate::ops::call::{CallContext, LostCall};
 use crate::ops::outcome::{StepOutcome, StepStats};
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
-use crate::ops::plan::conditions::Condition::{Failed, Met, NotYet};
+use crate::ops::plan::conditions::Condition::{Failed, Met};
 use crate::ops::plan::conditions::{
     Condition, command_step, diagnose, failed, has_leader, is_raised, no_corrupt, not_yet,
 };
@@ -76,7 +85,10 @@ impl PlanBuilder<'_> {
     fn disarm_step(&mut self, member: Option<MemberId>, alarm: AlarmKind) {
         let view = &self.input.view;
         let below = self.plan.options.disarm_below.unwrap_or_default();
-        let names = member.map_or(view.alarm_members(alarm), |id| view.named(id).into());
+        let names = match member {
+            Some(id) => view.named(id).into(),
+            None => view.alarm_members(alarm),
+        };
         let action = StepAction::Disarm { member, alarm, below };
         self.step(action, sentence!("disarm {alarm} of {}", names), view.connection.etcdctl("alarm disarm"));
     }
@@ -159,6 +171,7 @@ pub fn check_after(evidence: &ClusterEvidence, member: Option<MemberId>, alarm: 
 }
 
 pub fn resolve(lost: &LostCall<'_>, member: Option<MemberId>, alarm: AlarmKind) -> Option<StepOutcome> {
+    // Without a leader, the alarms in the view may be old.
     lost.now.leader?;
     if is_raised(lost.now, member, alarm) {
         return lost.fail_if_expired("the alarm is still raised");
@@ -169,7 +182,7 @@ pub fn resolve(lost: &LostCall<'_>, member: Option<MemberId>, alarm: AlarmKind) 
 /// Returns the command that removes all old revisions. `None` if there are none.
 pub fn recovery_command(evidence: &ClusterEvidence) -> Option<String> {
     let has_old_revisions = evidence.revision? > evidence.compact_revision.unwrap_or(Revision(0));
-    has_old_revisions.then(|| evidence.connection.etcdtop("recover nospace"))
+    if has_old_revisions { Some(evidence.connection.etcdtop("recover nospace")) } else { None }
 }
 
 /// Returns whether the size in use may be from before the last compaction.
@@ -207,8 +220,9 @@ pub fn check_before(
     alarm: AlarmKind,
     below: Permille,
 ) -> Condition {
-    if let no_leader @ (NotYet(_) | Failed(_)) = has_leader(evidence, cluster) {
-        return no_leader;
+    let leader = has_leader(evidence, cluster);
+    if leader != Met {
+        return leader;
     }
     // Another client may have disarmed it.
     if !is_raised(evidence, member, alarm) || alarm == AlarmKind::Corrupt {

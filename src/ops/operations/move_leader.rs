@@ -1,4 +1,11 @@
 //! Moves the leader to another voter. Rolling operations use the same step.
+//!
+//! A move needs a leader, and a target that is a healthy voter. A lag of the target only gets a warning.
+//! If etcdtop chooses the target, it takes a healthy voter. In this order, it prefers one that has the data of
+//! the majority, is not far from a quorum, has caught up, is not to be avoided, and responds fastest.
+//!
+//! Example: m1 leads. m2 has a lag, and m3 has caught up but is in a distant site. etcdtop chooses m2 if writes
+//! would wait more than three times as long with m3, and more than 10 ms.
 
 use std::time::Duration;
 
@@ -29,8 +36,8 @@ impl PlanBuilder<'_> {
             return;
         }
         self.plan.steps.push(Step::move_leader(view, from, to));
-        let [now, then] = [from, to].map(|id| quorum_round_trip(view, view.member(id)?));
-        if let (Some(now), Some(then)) = (now, then)
+        if let Some(now) = view.member(from).and_then(|m| quorum_round_trip(view, m))
+            && let Some(then) = view.member(to).and_then(|m| quorum_round_trip(view, m))
             && is_much_longer(then, now)
         {
             let now = latency(now);
@@ -92,7 +99,9 @@ fn quorum_round_trip(view: &ClusterView, m: &MemberView) -> Option<Duration> {
     let metrics = m.metrics.as_ref()?;
     let round_trips =
         other_healthy_voters(view, m.id).filter_map(|peer| metrics.rtt_to(peer.id?)?.quantile(0.5));
-    round_trips.sorted().nth(view.quorum()?.checked_sub(2)?)
+    // The leader has its own vote, and waits for the fastest of the others.
+    let needed_peers = view.quorum()? - 1;
+    round_trips.sorted().nth(needed_peers.checked_sub(1)?)
 }
 
 /// Returns whether writes would be much slower with `m` as the leader than with another voter that is not

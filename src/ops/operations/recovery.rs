@@ -1,4 +1,10 @@
 //! The recovery from NOSPACE: snapshot, compaction, defragmentation, disarming, and a test write.
+//!
+//! The plan has the checks of a rolling defragmentation, and continues after a failed step. It is also blocked
+//! if it has nothing to compact, and the size in use is known to be too large to disarm the alarm.
+//!
+//! Example: live keys use the whole quota, and there are no old revisions. The plan would free nothing, so it is
+//! blocked. If that size in use may be from before the last compaction, the plan only warns.
 
 pub mod cause;
 
@@ -71,20 +77,7 @@ impl PlanBuilder<'_> {
         let targets = self.targets(&DefragOptions::default());
         self.defragment_steps(&targets);
         self.disarm_after_defragmentation();
-        let key = self.input.test_key.clone();
-        let quoted = shell_quoted(&key);
-        let etcdctl = [format!("put {quoted} etcdtop"), format!("del {quoted}")]
-            .map(|arguments| self.input.view.connection.etcdctl(&arguments))
-            .join(" && ");
-        if !self.input.view.voters().any(MemberView::is_hidden) {
-            let action = StepAction::TestWrite { key };
-            self.step(action, "write a test key", etcdctl);
-        } else if self.plan.missing.is_empty() {
-            let advice = advise_on_hidden(&self.input.view);
-            self.plan
-                .skipped
-                .push(sentence!("the test write: other members may still be full, and {}", advice));
-        }
+        self.test_write_step();
         let reason = if self.compacts() {
             COMPACTION_IS_FINAL
         } else {
@@ -113,7 +106,25 @@ impl PlanBuilder<'_> {
         Ok(())
     }
 
-    /// A defragmentation does not help against what is in use.
+    fn test_write_step(&mut self) {
+        let view = &self.input.view;
+        if view.voters().any(MemberView::is_hidden) {
+            // Otherwise the plan already says that NOSPACE stays raised.
+            if self.plan.missing.is_empty() {
+                let advice = advise_on_hidden(view);
+                self.plan
+                    .skipped
+                    .push(sentence!("the test write: other members may still be full, and {}", advice));
+            }
+            return;
+        }
+        let key = self.input.test_key.clone();
+        let put = view.connection.etcdctl(&format!("put {} etcdtop", shell_quoted(&key)));
+        let delete = view.connection.etcdctl(&format!("del {}", shell_quoted(&key)));
+        self.step(StepAction::TestWrite { key }, "write a test key", format!("{put} && {delete}"));
+    }
+
+    /// A defragmentation does not reduce the size in use.
     fn in_use_check(&mut self, below: f64, keep: u64) {
         let view = &self.input.view;
         let full = first_above(view, MemberView::in_use, below);

@@ -8,6 +8,9 @@
 //!
 //! A compaction can leave two snapshots without a common revision.
 //! Then the contexts that they were saved with decide.
+//!
+//! Example: the snapshots of one id and name have the histories A, B, A, B. So two clusters save in turn, and
+//! retention keeps these files. A, B, A is one cluster that was wiped and then restored.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -41,11 +44,16 @@ pub fn mark_other_clusters(
 ) {
     for s in saved {
         let Some(metadata) = s.metadata.as_ref().filter(|m| m.cluster_id == Some(cluster)) else { continue };
-        let record =
-            record.filter(|record| record.cluster == cluster && metadata.revision >= record.revision);
-        let has_same_data = record.and_then(|record| has_record(&open(&s.path)?, record).ok());
-        let is_other_context = !metadata.is_of_cluster(Some(cluster), name);
-        s.is_of_other_cluster = has_same_data.map_or(is_other_context, |is_same| !is_same);
+        let has_same_data = match record {
+            Some(record) if record.cluster == cluster && metadata.revision >= record.revision => {
+                open(&s.path).and_then(|file| has_record(&file, record).ok())
+            }
+            _ => None,
+        };
+        s.is_of_other_cluster = match has_same_data {
+            Some(is_same) => !is_same,
+            None => !metadata.is_of_cluster(Some(cluster), name),
+        };
     }
 }
 

@@ -1,4 +1,10 @@
 //! Plans the deletion of a key or a prefix, and checks what must be true before it.
+//!
+//! A deletion needs a leader, and no CORRUPT alarm. A prefix without a final slash is blocked if it covers both
+//! keys with a slash after it and other keys. The plan warns if it saves no snapshot first, and if it deletes
+//! objects of Kubernetes other than events.
+//!
+//! Example: the prefix `/jobs` covers `/jobs/1` and `/jobs-archive/1`, so it is blocked. `/jobs/` is not.
 
 use super::{DeleteRequest, DeleteSize, DeleteTarget, reclaim_commands};
 use crate::model::keys::revisions::format_revision;
@@ -61,9 +67,12 @@ impl PlanBuilder<'_> {
     }
 
     fn target_checks(&mut self, target: &DeleteTarget, size: &DeleteSize) {
-        // Events have no finalizers, and etcd itself deletes them when their lease expires.
-        if target.kubernetes_path().map_or(size.has_kubernetes_objects, |path| !path.starts_with(b"events/"))
-        {
+        let may_have_finalizers = match target.kubernetes_path() {
+            // Events have no finalizers, and etcd itself deletes them when their lease expires.
+            Some(path) => !path.starts_with(b"events/"),
+            None => size.has_kubernetes_objects,
+        };
+        if may_have_finalizers {
             self.warn(
                 "Kubernetes runs no finalizers: volumes or load balancers can stay behind. Use kubectl \
                  delete if it works",

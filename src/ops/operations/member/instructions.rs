@@ -7,7 +7,7 @@ use super::checks::{has_started, member_at};
 use crate::advice::guide::GuideLine::{self, Code, Text};
 use crate::advice::installation::Procedure;
 use crate::model::text::shell_quoted;
-use crate::model::{ClusterEvidence, sentence};
+use crate::model::{ClusterEvidence, MemberView, sentence};
 
 /// Returns whether a shell, a YAML file and `--initial-cluster` all take it as it is.
 pub(super) fn is_plain_name(name: &str) -> bool {

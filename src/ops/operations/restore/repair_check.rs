@@ -9,8 +9,8 @@
 //! 3. If the old cluster is back and this member still has its old data, the static pods that an earlier run
 //!    has stopped are started again. After any other objection they stay stopped.
 //!
-//! Example: `recover quorum` has stopped the pods of m1, and was killed. Then m2 and m3 return. The next run is
-//! blocked, and moves the manifests of m1 back.
+//! Example: `recover quorum` has stopped the pods of m1, and was killed. Then m2 and m3 return, and m1 can
+//! rejoin them with its data. The next run is blocked, and moves the manifests of m1 back.
 
 use std::io;
 use std::sync::{MutexGuard, PoisonError};
