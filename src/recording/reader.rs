@@ -1,8 +1,8 @@
 //! Reads recordings: first the headers of all records, then the entries from any position.
 //!
 //! A recording is one full view from time to time, with deltas and other entries between them. The records
-//! after a full view share one compressed stream. So after a damaged record, the reader skips to the next full
-//! view. A file can be hostile: the reader limits its memory, and escapes all texts.
+//! after a full view share one compressed stream. So after a damaged record, the reader skips to the next
+//! full view. A file can be hostile: the reader limits its memory, and escapes all texts.
 //!
 //! Example: a file has a full view, deltas 1 to 3, and a second full view. Delta 2 has a wrong checksum.
 //! The replay shows delta 1, and then the second full view.

@@ -3,11 +3,11 @@
 //! The rule:
 //! 1. Disarming needs a leader.
 //! 2. If CORRUPT is raised, the plan disarms only that alarm, and the user must confirm it by name.
-//! 3. NOSPACE is disarmed only while each db size is below 90% of its quota, or the share that the user has set.
+//! 3. NOSPACE is disarmed only while each db size is below a share of its quota, by default 90%.
 //!    A member that does not respond, or has an unknown quota, only gets a warning.
 //!
-//! Example: the db of m2 still has the size of its quota, but only a tenth is in use. The plan is blocked, and
-//! advises a defragmentation.
+//! Example: the db of m2 still has the size of its quota, but only a tenth is in use. The plan is blocked,
+//! and advises a defragmentation.
 
 use crate::advice::cluster::advise_on_hidden;
 use crate::advice::next_step::NextStep;

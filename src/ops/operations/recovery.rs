@@ -1,10 +1,10 @@
 //! The recovery from NOSPACE: snapshot, compaction, defragmentation, disarming, and a test write.
 //!
-//! The plan has the checks of a rolling defragmentation, and continues after a failed step. It is also blocked
-//! if it has nothing to compact, and the size in use is known to be too large to disarm the alarm.
+//! The plan has the checks of a rolling defragmentation, and continues after a failed step. It is also
+//! blocked if it has nothing to compact, and the size in use is known to be too large to disarm the alarm.
 //!
-//! Example: live keys use the whole quota, and there are no old revisions. The plan would free nothing, so it is
-//! blocked. If that size in use may be from before the last compaction, the plan only warns.
+//! Example: live keys use the whole quota, and there are no old revisions. The plan would free nothing, so it
+//! is blocked. If that size in use may be from before the last compaction, the plan only warns.
 
 pub mod cause;
 

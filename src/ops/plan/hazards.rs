@@ -8,8 +8,8 @@
 //!    affected member do not count.
 //! 3. A hazard that is not measured now at most warns.
 //!
-//! Example: m2 has different data, and the cell for "move leader" is `BI`. A move to m2 is blocked, and a move
-//! to m3 gets no message.
+//! Example: m2 has different data, and the cell for "move leader" is `BI`. A move to m2 is blocked, and a
+//! move to m3 gets no message.
 //!
 //! The conditions of an operation cover what only that operation needs, such as a quorum or enough disk
 //! space.

@@ -3,13 +3,14 @@
 //! A file is a snapshot if its name ends with `.db`, if it has a metadata file, or if it starts like one.
 //! `NAME.db.part` is a partial file. Each snapshot is in one of three states:
 //!
-//! - Damaged: its size or checksum differs from its metadata file, or it has failed a verification or a drill.
-//! - Not verified, but maybe good: it has no metadata file, a file cannot be read, another tool has compressed
-//!   it, or its time is in the future.
+//! - Damaged: its size or checksum differs from its metadata file, or it has failed a verification or a
+//!   drill.
+//! - Not verified, but maybe good: it has no metadata file, a file cannot be read, another tool has
+//!   compressed it, or its time is in the future.
 //! - Verified: all others.
 //!
-//! Example: a full disk has cut `a.db` short, so it is damaged. A job has compressed `b.db` in place. Its size
-//! differs too, but it only counts as not verified.
+//! Example: a full disk has cut `a.db` short, so it is damaged. A job has compressed `b.db` in place. Its
+//! size differs too, but it only counts as not verified.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};

@@ -5,8 +5,8 @@
 //! 2. Its cluster has no verified snapshot, or two clusters have its id.
 //! 3. It is neither verified nor damaged, it is compressed and not verified, or its name ends with `.kept-N`.
 //! 4. It is the newest verified snapshot, or the verified one with the highest revision.
-//! 5. The policy keeps it. Only verified snapshots count: the last N, and the newest one of each of the last N
-//!    hours, days or weeks that have one (UTC).
+//! 5. The policy keeps it. Only verified snapshots count: the last N, and the newest one of each of the last
+//!    N hours, days or weeks that have one (UTC).
 //!
 //! Example: a job saves each hour, last on Saturday at 8:00. The policy is `--keep-last 2 --keep-daily 3`.
 //!
@@ -18,7 +18,8 @@
 //! | Friday 23:00, Thursday 23:00 | kept: daily |
 //! | all others | removed |
 //!
-//! [`prune`] removes no snapshot of a cluster unless its newest verified one passes a full verification again.
+//! [`prune`] removes no snapshot of a cluster unless its newest verified one passes a full verification
+//! again.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -67,7 +67,8 @@ fn can_spare(view: &StepInput, member: MemberId) -> Condition {
     wait_for_missing_voter(view, &missing)
 }
 
-/// Names one of the missing voters. Without any, the condition is met: the cluster has only one or two voters.
+/// Names one of the missing voters. Without any, the condition is met: the cluster has only one or two
+/// voters.
 fn wait_for_missing_voter(view: &StepInput, missing: &[&MemberView]) -> Condition {
     // The last message of a healthy leader gets old while etcdtop waits for a follower.
     // So a hidden follower is named first.

@@ -5,7 +5,8 @@
 //! 1. The plan has the requested voters that respond, except those that the user's rule skips.
 //!    The smallest db comes first, and the leader last.
 //! 2. It is blocked without a leader, and under a CORRUPT alarm.
-//! 3. A voter that is unhealthy or has a lag blocks it if `checks.rs` would refuse a step. Otherwise it warns.
+//! 3. A voter that is unhealthy or has a lag blocks it if `checks.rs` would refuse a step. Otherwise it
+//!    warns.
 //! 4. A lack of disk space blocks it, unless the plan compacts first, or still helps against NOSPACE.
 //!
 //! Example: m1 leads with 1 GiB, m2 has 3 GiB, and m3 has 2 GiB. The order is m3, m2, m1. If m3 is down, the
@@ -185,7 +186,8 @@ impl<'a> PlanBuilder<'a> {
             return;
         }
         // etcd updates the size in use only with later commits. Under NOSPACE no put causes one, but each
-        // compaction causes two. A busy member can need more than two, so the plan has up to three compactions.
+        // compaction causes two. A busy member can need more than two, so the plan has up to three
+        // compactions.
         let is_disk_short =
             view.members.iter().any(|m| view.disk_shortage(m).is_some() || self.can_snapshot_fill_disk(m));
         let first = (revision - 2).max(compacted + 1);

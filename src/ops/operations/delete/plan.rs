@@ -1,8 +1,8 @@
 //! Plans the deletion of a key or a prefix, and checks what must be true before it.
 //!
-//! A deletion needs a leader, and no CORRUPT alarm. A prefix without a final slash is blocked if it covers both
-//! keys with a slash after it and other keys. The plan warns if it saves no snapshot first, and if it deletes
-//! objects of Kubernetes other than events.
+//! A deletion needs a leader, and no CORRUPT alarm. A prefix without a final slash is blocked if it covers
+//! both keys with a slash after it and other keys. The plan warns if it saves no snapshot first, and if it
+//! deletes objects of Kubernetes other than events.
 //!
 //! Example: the prefix `/jobs` covers `/jobs/1` and `/jobs-archive/1`, so it is blocked. `/jobs/` is not.
 

@@ -7,9 +7,9 @@
 //! |---|---|
 //! | add | a free peer URL, no learner, and all voters ready. A second voter must be a learner first. |
 //! | promote | The learner is healthy and has caught up. |
-//! | update | a free peer URL, and a voter that is the only one, or a follower whose peers are a ready quorum |
+//! | update | a free peer URL. The member is the only voter, or a follower with a ready quorum of others. |
 //! | remove a learner | nothing |
-//! | remove a voter | It is neither the leader nor the only voter. If it may be healthy, all others are ready. |
+//! | remove a voter | It is not the leader or the only voter. If it may be healthy, all others are ready. |
 //!
 //! A member of another host cannot be added while a voter has only etcd's default peer URL, on localhost.
 //! A change that the member list already shows needs only a leader.

@@ -196,7 +196,8 @@ fn member_at_mut<'a>(view: &'a mut ClusterView, peer_urls: &[String]) -> Option<
     view.members.iter_mut().find(|m| is_listed_at(m, peer_urls))
 }
 
-/// Returns whether an earlier run has added `m` for this request. A member has no name before its first start.
+/// Returns whether an earlier run has added `m` for this request. A member has no name before its first
+/// start.
 fn is_added_earlier(m: &MemberView, name: &str, role: JoinAs) -> bool {
     match role {
         JoinAs::Voter => !m.learner && m.name.is_empty(),

@@ -10,8 +10,8 @@
 //!
 //! A run that continues an earlier one skips the checks of the steps that are done.
 //!
-//! Example: the user restores m1, m2 and m3, and starts on m2. That is blocked: the restore of m1 comes first,
-//! and prints the `--restore-id` for the others.
+//! Example: the user restores m1, m2 and m3, and starts on m2. That is blocked: the restore of m1 comes
+//! first, and prints the `--restore-id` for the others.
 
 use itertools::Itertools;
 

@@ -11,9 +11,9 @@
 //!
 //! The new cluster must have at least the revision of the chosen data, and no other writes.
 //!
-//! Example: the old cluster had raft index 9,000, and the snapshot has revision 500. With the same id, index 15
-//! and revision 500, the restore has worked. With index 15 and revision 1, etcd has started without its data,
-//! which is an error.
+//! Example: the old cluster had raft index 9,000, and the snapshot has revision 500. With the same id, index
+//! 15 and revision 500, the restore has worked. With index 15 and revision 1, etcd has started without its
+//! data, which is an error.
 
 use std::time::Duration;
 

@@ -2,8 +2,8 @@
 //! It checks the request, fills in the guide, and checks the result.
 //!
 //! Only the snapshot can block the guide: if it is damaged, is compressed, or has no checksum at its end.
-//! The state of the old cluster gives warnings: if it works, has a newer revision, or has a voter that does not
-//! respond.
+//! The state of the old cluster gives warnings: if it works, has a newer revision, or has a voter that does
+//! not respond.
 //!
 //! Example: the snapshot has revision 500, and a member responds with revision 900. The user gets the guide,
 //! and a warning to save a snapshot of that member first.

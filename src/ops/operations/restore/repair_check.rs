@@ -4,8 +4,8 @@
 //! The rule:
 //! 1. `diagnose::repair::check_new_cluster` gets the files of this host and the answers of the other members.
 //!    Each of its objections blocks the restore or warns, by its kind.
-//! 2. `recover quorum` is also blocked if etcd runs as the only member, with an undamaged WAL. It always has a
-//!    warning. Neither applies after an earlier run has moved the old data aside.
+//! 2. `recover quorum` is also blocked if etcd runs as the only member, with an undamaged WAL. It always has
+//!    a warning. Neither applies after an earlier run has moved the old data aside.
 //! 3. If the old cluster is back and this member still has its old data, the static pods that an earlier run
 //!    has stopped are started again. After any other objection they stay stopped.
 //!

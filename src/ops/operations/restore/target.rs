@@ -4,7 +4,7 @@
 //!
 //! | value | sources |
 //! |---|---|
-//! | data directory | `--data-dir`; etcd's static pod. Other settings of etcd only give a hint in the error. |
+//! | data directory | `--data-dir`; etcd's static pod. Other settings only give a hint in the error. |
 //! | WAL directory | `--wal-dir`; the settings of the etcd with this data directory; `member/wal` |
 //! | name | `--name`; etcd's static pod; the only member of the new cluster |
 //! | restore id | `--restore-id`; the last restore here, if it had the same data and members; a new id |
