@@ -29,7 +29,7 @@ use crate::host::host_name;
 use crate::model::ClusterId;
 use crate::model::text::{printable_json, without_credentials};
 use crate::os::{PathRule, files};
-use crate::poll::peer_check::remember_snapshot_directory;
+use crate::poll::memory::remember_snapshot_directory;
 
 pub use self::format::JournalLine;
 pub(crate) use self::host::{current_user, host_id};

@@ -2,7 +2,7 @@
 //! A cluster that has lost its data is healthy in every other respect.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
 use serde::{Deserialize, Serialize};
@@ -25,6 +25,9 @@ const DIRECTORY: &str = "clusters";
 /// The file for the cluster of this host.
 /// Its name has no endpoint, so that another etcd at another endpoint counts as a change.
 const THIS_HOST: &str = "this-host.json";
+/// The path is relative to the state directory of etcdtop.
+const SNAPSHOT_DIRECTORIES_FILE: &str = "snapshot-directories.json";
+const MAX_SNAPSHOT_DIRECTORIES: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Memory {
@@ -300,6 +303,26 @@ pub fn expect_restored_cluster(revision: Revision) {
         && let Some(memory) = read_json::<Memory>(&file)
     {
         write_or_warn(&file, &Memory { restored_revision: Some(revision), ..memory });
+    }
+}
+
+pub(super) fn remembered_snapshot_directories(state: &Path) -> Vec<PathBuf> {
+    read_json(&state.join(SNAPSHOT_DIRECTORIES_FILE)).unwrap_or_default()
+}
+
+/// Notes that snapshots are saved into `directory`, so that a later repair finds them.
+/// `state` is the state directory of etcdtop.
+pub fn remember_snapshot_directory(state: &Path, directory: &Path) {
+    let Ok(directory) = std::path::absolute(directory) else { return };
+    let mut directories = remembered_snapshot_directories(state);
+    if directories.first() == Some(&directory) {
+        return;
+    }
+    directories.retain(|known| *known != directory);
+    directories.insert(0, directory);
+    directories.truncate(MAX_SNAPSHOT_DIRECTORIES);
+    if let Err(e) = write_json(&state.join(SNAPSHOT_DIRECTORIES_FILE), &directories) {
+        tracing::warn!("the directory of the snapshot cannot be remembered: {e}");
     }
 }
 

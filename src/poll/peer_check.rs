@@ -1,17 +1,30 @@
-//! Asks the members that this host knows whether they run, in which cluster, and with a leader.
+//! The peer check: asks the members that this host knows whether they run, in which cluster, and with a
+//! leader.
 //!
 //! A member that has started without a quorum answers no client, but it answers at its peer URL.
-//! No password is sent there: the URLs come from files and from members of other clusters, and etcd issues no
-//! token without a quorum.
+//! The first rule that applies gives its state:
+//! 1. It answers `Status` at a client URL: `Running`. Its writes are then compared with those of this host.
+//! 2. No client URL answers, its peer port is closed, and its client port is open: `Running` behind a
+//!    firewall.
+//! 3. Its peer port is open: `Running`, unless a second probe is refused.
+//! 4. Its peer port refuses connections, or its container on this host is stopped: `Stopped`.
+//! 5. Otherwise: `Unreachable`.
+//!
+//! Example: m2 lists the members at its peer URL, and `Status` times out.
+//! It is `Running` (3), and its revision and its leader are unknown.
+//! Both ports of m3 time out, so it is `Unreachable` (5).
+//!
+//! The check sends no password: the URLs come from files and from members of other clusters, and etcd issues
+//! no token without a quorum.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 
 use super::endpoint::peer_port::PeerPort;
-use super::known_members::{self, read_json, write_json};
-use super::memory::state_of_this_host;
+use super::known_members;
+use super::memory::{remembered_snapshot_directories, state_of_this_host};
 use crate::config::{Settings, snapshot_dir, state_directory};
 use crate::etcd::http::HttpConnection;
 use crate::etcd::probe::{port_state, probe_peer_port};
@@ -27,9 +40,6 @@ use crate::model::{ClusterId, ClusterView, Endpoint, MemberStatus, UntrustedText
 use crate::os::mounts;
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
-/// The path is relative to the state directory of etcdtop.
-const DIRECTORIES_FILE: &str = "snapshot-directories.json";
-const MAX_DIRECTORIES: usize = 8;
 
 /// The settings for a peer check. The default has no certificates and no memory.
 #[derive(Clone, Debug, Default)]
@@ -52,18 +62,16 @@ impl PeerCheckOptions {
         Self {
             client: ConnectionOptions { tls, insecure_skip_verify, ..ConnectionOptions::default() },
             known_members: known_members::recall(settings).into_iter().map(Into::into).collect(),
-            // The default directory exists only after the first snapshot.
-            snapshot_directory: Some(snapshot_dir(settings)).filter(|path| {
-                settings.snapshot_dir.is_some() || !mounts::is_responding(path) || path.exists()
-            }),
+            snapshot_directory: snapshot_directory_to_search(settings),
         }
     }
 
     /// Reads the memory of earlier runs.
-    /// Its cluster is that of the first etcd of this host, so `is_first` must say whether this is meant.
+    /// It describes the first etcd of this host. Without `is_first`, only the snapshot directories are
+    /// returned.
     pub fn memory(&self, is_first: bool) -> RememberedState {
         let mut snapshot_directories =
-            state_directory().map(|state| saved_directories(&state)).unwrap_or_default();
+            state_directory().map(|state| remembered_snapshot_directories(&state)).unwrap_or_default();
         snapshot_directories.extend(self.snapshot_directory.clone());
         if !is_first {
             return RememberedState { snapshot_directories, ..RememberedState::default() };
@@ -83,7 +91,9 @@ impl PeerCheckOptions {
         let states = join_all(asked).await;
         for state in &states {
             let PeerState::Running(etcd) = state else { continue };
-            etcd.members.iter().for_each(|member| evidence.correct_role(member));
+            for member in &etcd.members {
+                evidence.correct_role(member);
+            }
         }
         for (peer, state) in evidence.peers.iter_mut().zip(states) {
             peer.state = state;
@@ -93,9 +103,11 @@ impl PeerCheckOptions {
     /// Asks the etcd of this host whether it has a leader. Its process must run.
     pub async fn ask_own_member(&self, evidence: &mut RepairEvidence, credentials: Option<&PeerCredentials>) {
         let own = &mut evidence.own;
-        let status = self.ask_clients(&own.client_urls, credentials).await.map(|reply| reply.status);
-        let status = status.filter(|status| Some(status.member_id) == own.id);
-        own.has_quorum = own.role == OwnRole::Voter && status.is_some_and(|status| status.leader.is_some());
+        let has_leader = match self.ask_client_urls(&own.client_urls, credentials).await {
+            Some(reply) => Some(reply.status.member_id) == own.id && reply.status.leader.is_some(),
+            None => false,
+        };
+        own.has_quorum = has_leader && own.role == OwnRole::Voter;
     }
 
     async fn ask_member(
@@ -105,58 +117,46 @@ impl PeerCheckOptions {
         writes: &[WriteSample],
         credentials: Option<&PeerCredentials>,
     ) -> PeerState {
+        // The URLs of such a container may work only in its network, so a closed port proves nothing.
+        let container = containers.iter().find(|c| !c.has_host_network && record.has_peer_url(&c.peer_urls));
         let port = probe_peer_port(&record.peer_urls).await;
-        let mut etcd = RunningEtcd { is_peer_port_closed: port != PortState::Open, ..RunningEtcd::default() };
+        let is_peer_port_closed = port != PortState::Open && container.is_none();
+        let mut etcd = RunningEtcd { is_peer_port_closed, ..RunningEtcd::default() };
         if port == PortState::Open
             && let Some((cluster_id, members)) = self.ask_peer_urls(&record.peer_urls, credentials).await
         {
             etcd.cluster_id = Some(cluster_id);
             etcd.members = members;
         }
-        let entry = etcd.members.iter().find(|m| m.has_peer_url(&record.peer_urls));
-        let entry = entry.or_else(|| etcd.members.iter().find(|m| m.name == record.name)).unwrap_or(record);
-        // A loopback address of a member on another host would lead to the etcd of this host.
-        let is_on_this_host = record.peer_urls.iter().any(is_loopback_url);
-        let mut urls = entry.client_urls.clone();
-        urls.retain(|url| is_on_this_host || !is_loopback_url(url));
-        // The URLs of a container may work only in its network.
-        let container = containers.iter().find(|c| !c.has_host_network && record.has_peer_url(&c.peer_urls));
-        urls.extend(
-            container.filter(|c| c.is_running).and_then(|c| Some(c.client_url.as_ref()?.raw().into())),
-        );
-        etcd.is_peer_port_closed &= container.is_none();
-        let is_cut_off = async { etcd.is_peer_port_closed && has_only_client_port_open(record).await };
-        let (reply, is_cut_off) = join(self.ask_clients(&urls, credentials), Box::pin(is_cut_off)).await;
-        if is_cut_off && reply.is_none() {
-            return PeerState::Running(etcd);
-        }
-        match (reply.filter(|reply| reply.is_from(entry)), port) {
-            (Some(reply), _) => {
+
+        let entry = find_entry(&etcd.members, record).unwrap_or(record);
+        let urls = client_urls_to_ask(record, entry, container);
+        let firewall_check = async { is_peer_port_closed && has_only_client_port_open(record).await };
+        let (reply, is_behind_firewall) =
+            join(self.ask_client_urls(&urls, credentials), Box::pin(firewall_check)).await;
+        match reply {
+            Some(reply) if reply.is_from(entry) => {
                 // Another cluster may have the address now, and must not get the names of keys.
-                if reply.status.member_id == record.id
-                    || etcd.members.iter().chain(&reply.members).any(|m| m.name == record.name)
-                {
-                    etcd.has_lost_writes = compare_history(&reply.connection, writes).await;
+                let is_listed = etcd.members.iter().chain(&reply.members).any(|m| m.name == record.name);
+                if is_listed || reply.status.member_id == record.id {
+                    etcd.has_lost_writes = has_lost_writes(&reply.connection, writes).await;
                 }
-                let ClientReply { status, members, .. } = reply;
-                etcd.cluster_id = Some(status.cluster_id);
-                etcd.has_leader = (!status.is_learner).then_some(status.leader.is_some());
-                etcd.revision = Some(status.revision);
-                etcd.has_alarm = status.alarms().next().is_some();
-                if !members.is_empty() {
-                    etcd.members = members;
-                }
-                PeerState::Running(etcd)
+                reply.add_to(&mut etcd);
+                return PeerState::Running(etcd);
             }
-            // An etcd that exits at each start has an open port for a moment.
-            (None, PortState::Open) if probe_peer_port(&record.peer_urls).await == PortState::Refused => {
-                PeerState::Stopped
-            }
-            (None, PortState::Open) => PeerState::Running(etcd),
-            (None, PortState::Refused) => PeerState::Stopped,
-            (None, _) if container.is_some_and(|c| !c.is_running) => PeerState::Stopped,
-            (None, _) => PeerState::Unreachable,
+            None if is_behind_firewall => return PeerState::Running(etcd),
+            Some(_) | None => {}
         }
+
+        if port == PortState::Open {
+            // An etcd that exits at each start has an open port for a moment.
+            let has_exited = probe_peer_port(&record.peer_urls).await == PortState::Refused;
+            return if has_exited { PeerState::Stopped } else { PeerState::Running(etcd) };
+        }
+        if port == PortState::Refused || container.is_some_and(|c| !c.is_running) {
+            return PeerState::Stopped;
+        }
+        PeerState::Unreachable
     }
 
     /// Returns the cluster id and the member list of the first URL that answers.
@@ -192,7 +192,8 @@ impl PeerCheckOptions {
         }
         let voters = evidence.peers.iter_mut().filter(|peer| !peer.record.is_learner);
         let checks = voters.map(async |peer| {
-            if let PeerState::Running(etcd @ RunningEtcd { revision: None, .. }) = &mut peer.state
+            if let PeerState::Running(etcd) = &mut peer.state
+                && etcd.revision.is_none()
                 && self.is_healthy(&peer.record).await
             {
                 etcd.has_leader = Some(true);
@@ -216,7 +217,8 @@ impl PeerCheckOptions {
         options
     }
 
-    async fn ask_clients(
+    /// Returns the reply of the first URL that answers `Status`.
+    async fn ask_client_urls(
         &self,
         urls: &[UntrustedText],
         credentials: Option<&PeerCredentials>,
@@ -249,6 +251,56 @@ impl ClientReply {
         let entry = self.members.iter().find(|m| m.id == self.status.member_id);
         self.status.member_id == member.id || entry.is_some_and(|m| m.has_peer_url(&member.peer_urls))
     }
+
+    fn add_to(self, etcd: &mut RunningEtcd) {
+        let status = self.status;
+        etcd.cluster_id = Some(status.cluster_id);
+        etcd.has_leader = if status.is_learner { None } else { Some(status.leader.is_some()) };
+        etcd.revision = Some(status.revision);
+        etcd.has_alarm = status.alarms().next().is_some();
+        if !self.members.is_empty() {
+            etcd.members = self.members;
+        }
+    }
+}
+
+/// Returns `None` for the default directory before the first snapshot has created it.
+fn snapshot_directory_to_search(settings: &Settings) -> Option<PathBuf> {
+    let path = snapshot_dir(settings);
+    let is_default = settings.snapshot_dir.is_none();
+    if is_default && mounts::is_responding(&path) && !path.exists() {
+        return None;
+    }
+    Some(path)
+}
+
+/// Returns the entry with the peer URL of `record`, or else with its name.
+fn find_entry<'a>(members: &'a [MemberRecord], record: &MemberRecord) -> Option<&'a MemberRecord> {
+    if let Some(entry) = members.iter().find(|m| m.has_peer_url(&record.peer_urls)) {
+        return Some(entry);
+    }
+    members.iter().find(|m| m.name == record.name)
+}
+
+/// `record` is the member as this host knows it, and `entry` as the member lists itself.
+fn client_urls_to_ask(
+    record: &MemberRecord,
+    entry: &MemberRecord,
+    container: Option<&LocalContainer>,
+) -> Vec<UntrustedText> {
+    let mut urls = entry.client_urls.clone();
+    // A loopback address of a member on another host would lead to the etcd of this host.
+    let is_on_this_host = record.peer_urls.iter().any(is_loopback_url);
+    if !is_on_this_host {
+        urls.retain(|url| !is_loopback_url(url));
+    }
+    if let Some(container) = container
+        && container.is_running
+        && let Some(url) = &container.client_url
+    {
+        urls.push(url.raw().into());
+    }
+    urls
 }
 
 /// A member that has started behind a firewall answers no client, but it accepts their connections.
@@ -278,66 +330,59 @@ pub(super) async fn compare_polled_members(
     dialer: &Dialer,
 ) {
     let writes = &evidence.writes;
-    let comparisons = evidence.peers.iter_mut().map(async |peer| {
-        let PeerState::Running(etcd @ RunningEtcd { has_lost_writes: None, .. }) = &mut peer.state else {
-            return None;
-        };
-        let row =
-            view.members.iter().find(|m| m.state.is_healthy() && peer.record.has_peer_url(&m.peer_urls))?;
-        let connection = Box::pin(dialer.connect(row.endpoint.as_ref()?)).await.ok()?;
-        etcd.has_lost_writes = compare_history(&connection, writes).await;
-        Some(())
-    });
-    if !writes.is_empty() {
-        join_all(comparisons).await;
+    if writes.is_empty() {
+        return;
     }
+    let comparisons = evidence.peers.iter_mut().map(async |peer| {
+        if let PeerState::Running(etcd) = &mut peer.state
+            && etcd.has_lost_writes.is_none()
+            && let Some(endpoint) = healthy_endpoint(view, &peer.record)
+            && let Ok(connection) = Box::pin(dialer.connect(endpoint)).await
+        {
+            etcd.has_lost_writes = has_lost_writes(&connection, writes).await;
+        }
+    });
+    join_all(comparisons).await;
 }
 
-/// Returns the value of [`RunningEtcd::has_lost_writes`]. The newest write is first.
-async fn compare_history(connection: &Connection, writes: &[WriteSample]) -> Option<bool> {
+fn healthy_endpoint<'a>(view: &'a ClusterView, record: &MemberRecord) -> Option<&'a Endpoint> {
+    let row = view.members.iter().find(|m| m.state.is_healthy() && record.has_peer_url(&m.peer_urls))?;
+    row.endpoint.as_ref()
+}
+
+/// Returns whether the member has lost one of `writes`, or `None` without a proof. The newest write is first.
+async fn has_lost_writes(connection: &Connection, writes: &[WriteSample]) -> Option<bool> {
     let newest = writes.first()?.revision;
     let mut status = connection.status(REPLY_TIMEOUT).await.ok()?;
     // A lower revision can be a lag. After a linearizable read, the member has all writes of its cluster.
-    if status.revision < newest && status.leader.is_some() {
-        match connection.status_after_read(REPLY_TIMEOUT).await {
-            Ok(after_read) if after_read.revision < newest => return Some(true),
-            Ok(after_read) => status = after_read,
-            Err(_) => {}
+    if status.revision < newest
+        && status.leader.is_some()
+        && let Ok(after_read) = connection.status_after_read(REPLY_TIMEOUT).await
+    {
+        if after_read.revision < newest {
+            return Some(true);
         }
+        status = after_read;
     }
+
     let reached = writes.iter().filter(|write| write.revision <= status.revision);
-    let results = join_all(reached.map(|write| connection.contradicts_write(write, REPLY_TIMEOUT))).await;
-    if results.contains(&Ok(Some(true))) {
+    let contradictions =
+        join_all(reached.map(|write| connection.contradicts_write(write, REPLY_TIMEOUT))).await;
+    if contradictions.contains(&Ok(Some(true))) {
         return Some(true);
     }
-    // An old disk image has the older writes too. A missing key does not prove a delete.
+    // An old disk image has the older writes too, so only the newest writes are a proof.
+    if status.revision < newest {
+        return None;
+    }
+    // A missing key does not prove a delete, so the proof must include a put.
     let newest_put = writes.iter().position(|write| write.put.is_some())?;
-    let is_proven = status.revision >= newest && results[..=newest_put].iter().all(|r| *r == Ok(Some(false)));
-    is_proven.then_some(false)
+    let has_newest_writes = contradictions[..=newest_put].iter().all(|result| *result == Ok(Some(false)));
+    if has_newest_writes { Some(false) } else { None }
 }
 
 /// A URL without TLS needs no certificates, so files that cannot be read do not matter for it.
 fn dialer_for(options: &ConnectionOptions, url: &UntrustedText) -> Option<Dialer> {
     let has_tls = ["https:", "unixs:"].iter().any(|scheme| url.raw().starts_with(scheme));
     Dialer::new(if has_tls { options.clone() } else { ConnectionOptions::default() }, &[]).ok()
-}
-
-fn saved_directories(state: &Path) -> Vec<PathBuf> {
-    read_json(&state.join(DIRECTORIES_FILE)).unwrap_or_default()
-}
-
-/// Notes that snapshots are saved into `directory`, so that a later repair finds them.
-/// `state` is the state directory of etcdtop.
-pub fn remember_snapshot_directory(state: &Path, directory: &Path) {
-    let Ok(directory) = std::path::absolute(directory) else { return };
-    let mut directories = saved_directories(state);
-    if directories.first() == Some(&directory) {
-        return;
-    }
-    directories.retain(|known| *known != directory);
-    directories.insert(0, directory);
-    directories.truncate(MAX_DIRECTORIES);
-    if let Err(e) = write_json(&state.join(DIRECTORIES_FILE), &directories) {
-        tracing::warn!("the directory of the snapshot cannot be remembered: {e}");
-    }
 }

@@ -1,11 +1,23 @@
-//! The words and commands of a repair.
+//! Turns a repair into words: the cause, the steps, and the alternatives. `choice.rs` has chosen the repair.
+//!
+//! The rule for the steps:
+//! 1. If a leader can overwrite writes that only this host has, the first step copies its data (`copies.rs`).
+//! 2. If a distribution such as k3s has its own procedure, the steps lead to its manual.
+//!    Otherwise `steps_of` has the steps for each repair.
+//! 3. If the repair loses writes of this host, the step says so, and the table of copies is shown.
+//! 4. A new cluster takes three parts: look for a newer copy, stop all members, and use the data.
+//!    Members with data are stopped last. If several copies fit, the operator chooses.
+//!
+//! Example: the repair for the voter m1 is `Replace`, and m2 has the quorum.
+//! The steps are to stop etcd, and to run `etcdtop member replace m1`.
+//! That command is for the host of m2, unless this run polls m2.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
 
 use super::choice::{Repair, RepairChoice, RepairSource, best_source};
-use super::cluster_relation::{ClusterRelation, may_have_removed, running_peers, started_members};
+use super::cluster_relation::{RunningPeer, may_have_removed, running_peers, started_members};
 use super::copies::{
     copy_first, describe_file, diagnose_again, diagnose_members, diagnose_on, labels, list_copies,
     search_files, search_members,
@@ -26,15 +38,13 @@ use crate::model::{NamedMember, Sentence, UntrustedText, sentence};
 
 pub const REMOVE_FORCE_FLAG: &str = "remove --force-new-cluster from its settings";
 
-/// The steps are the same on both sides.
+/// The steps are the same on the hosts of both clusters.
 pub fn advise_on_two_clusters() -> NextStep {
     NextStep::from("stop the clients")
-        .then(NextStep::shell("save a snapshot", "etcdtop snapshot save").on("one host of each cluster"))
+        .then(save_on("one host of each cluster"))
         .then(NextStep::shell("compare their writes", "etcdtop snapshot diff FILE1 FILE2").on("any host"))
         .then("stop etcd on all members of the cluster that you give up")
-        .then(
-            NextStep::shell("get the steps to join the other cluster", "etcdtop diagnose").on("their hosts"),
-        )
+        .then(diagnose_on("their hosts", "get the steps to join the other cluster"))
 }
 
 /// A repair that loses writes. Only the user knows whether its condition holds.
@@ -47,170 +57,214 @@ pub struct Alternative {
 /// Returns why the member is down, if the evidence for its repair shows that better than its log.
 /// The text follows its name.
 pub fn describe_cause(evidence: &RepairEvidence, repair: &Repair) -> Option<Sentence> {
-    let has_good_data = matches!(evidence.own.data, OwnData::Good(_));
-    Some(match (repair, &evidence.own.origin) {
-        (Repair::Mount(path), _) => sentence!("cannot use its data: {} is not mounted", quoted_path(path)),
-        (Repair::PutBack(UnusedData { path, revision, .. }), _) => {
+    if let Some(cause) = describe_data_to_save(repair) {
+        return Some(cause);
+    }
+    if let DataOrigin::CopyOf(name) = &evidence.own.origin {
+        let owner = evidence.peers.iter().find(|peer| peer.record.name == *name);
+        let label = owner.map_or(name, Peer::label);
+        return Some(sentence!("has the data directory of {}", NamedMember::from_name(label)));
+    }
+    if matches!(repair, Repair::Start | Repair::NewCluster(_))
+        && let Some(cause) = describe_fallen_revision(evidence)
+    {
+        return Some(cause);
+    }
+    if matches!(repair, Repair::Start | Repair::Reconnect(_) | Repair::Nothing) {
+        return None;
+    }
+    match evidence.own.origin {
+        DataOrigin::NewWal => Some("has started without its WAL, and only its db is valid".into()),
+        DataOrigin::EmptyStart => Some("has started without its data".into()),
+        _ => describe_membership(&evidence.own, repair),
+    }
+}
+
+fn describe_data_to_save(repair: &Repair) -> Option<Sentence> {
+    let cause = match repair {
+        Repair::Mount(path) => sentence!("cannot use its data: {} is not mounted", quoted_path(path)),
+        Repair::PutBack(UnusedData { path, revision, .. }) => {
             let revision = format_revision(*revision);
             sentence!("does not use its data, which is in {} (revision {revision})", quoted_path(path))
         }
-        (Repair::ChooseData { others, .. }, _) => {
+        Repair::ChooseData { others, .. } => {
             let verb = if others.len() == 1 { "lacks" } else { "lack" };
             sentence!("must not join its cluster: {} {verb} writes that this host has", labels(others))
         }
-        (_, DataOrigin::CopyOf(name)) => {
-            let owner = evidence.peers.iter().find(|peer| peer.record.name == *name);
-            sentence!("has the data directory of {}", NamedMember::from_name(owner.map_or(name, Peer::label)))
-        }
-        (Repair::Start | Repair::NewCluster(_), _)
-            if has_good_data && evidence.fallen_revision().is_some() =>
-        {
-            let [old, new] =
-                [evidence.remembered_revision?, evidence.fallen_revision()?].map(format_revision);
-            sentence!("has lost data: the revision fell from {old} to {new}")
-        }
-        (Repair::Start | Repair::Reconnect(_) | Repair::Nothing, _) => return None,
-        (_, DataOrigin::NewWal) => "has started without its WAL, and only its db is valid".into(),
-        (_, DataOrigin::EmptyStart) => "has started without its data".into(),
-        (Repair::Replace(peer), _) if has_good_data => {
-            if may_have_removed(peer.running()?, &evidence.own) {
+        _ => return None,
+    };
+    Some(cause)
+}
+
+fn describe_fallen_revision(evidence: &RepairEvidence) -> Option<Sentence> {
+    if !evidence.own.data.is_good() {
+        return None;
+    }
+    let new = format_revision(evidence.fallen_revision()?);
+    let old = format_revision(evidence.remembered_revision?);
+    Some(sentence!("has lost data: the revision fell from {old} to {new}"))
+}
+
+fn describe_membership(own: &OwnMember, repair: &Repair) -> Option<Sentence> {
+    let cause = match repair {
+        Repair::Replace(peer) if own.data.is_good() => {
+            if may_have_removed(peer.running()?, own) {
                 sentence!("has the data of a member that {} does not list", peer.named())
             } else {
                 sentence!("has data of a different cluster than {}", peer.named())
             }
         }
-        (Repair::StartAsNew(_), _) if has_good_data => {
+        Repair::StartAsNew(_) if own.data.is_good() => {
             "was added as a new member, and still has old data".into()
         }
-        (Repair::Join(peer), _) => sentence!("is not a member of the cluster that runs on {}", peer.named()),
-        (Repair::KeepStopped(name), _) => {
+        Repair::Join(peer) => sentence!("is not a member of the cluster that runs on {}", peer.named()),
+        Repair::KeepStopped(name) => {
             sentence!("must not run: {} now belongs to another cluster", NamedMember::from_name(name))
         }
-        (Repair::Disable, _) => "was removed from its cluster".into(),
-        (Repair::RestoreHere(name), _) => {
+        Repair::Disable => "was removed from its cluster".into(),
+        Repair::RestoreHere(name) => {
             sentence!("is not restored yet, and {} is", NamedMember::from_name(name))
         }
         _ => return None,
-    })
+    };
+    Some(cause)
 }
 
 /// Returns the repairs that the user can choose if the step of [`advise`] does not end the incident.
 pub fn alternatives(evidence: &RepairEvidence, choice: &RepairChoice) -> Vec<Alternative> {
-    const KEEP_OWN: &str = "to keep the data of this host, make a new cluster";
-    const ON_PURPOSE: &str = "if you have replaced the data on purpose, keep it";
-    let accept = NextStep::etcdtop("accept the change while etcd runs", "diagnose --accept-change");
     let own = &evidence.own;
-    let mut after_stop = evidence.clone();
-    after_stop.own.setup.installation = own.setup.installation.stopped();
-    let mut found = Vec::new();
-    let mut add = |condition, next| found.push(Alternative { condition, next });
     match &choice.repair {
-        Repair::StartOthers { members, last_resort } => add(
-            sentence!(
-                "if the data of {} is gone for good, the quorum cannot return",
-                Sentence::from_names(members)
-            ),
-            advise_new_cluster(if must_stop(evidence) { &after_stop } else { evidence }, last_resort),
-        ),
+        Repair::StartOthers { members, last_resort } => vec![give_up_members(evidence, members, last_resort)],
         Repair::ChooseData { others, keep_own, keep_theirs } => {
-            add(KEEP_OWN.into(), advise_new_cluster(&after_stop, keep_own));
+            let mut found = vec![keep_own_data(evidence, keep_own)];
             if let Some(repair) = keep_theirs.as_deref().cloned() {
-                let condition = sentence!("to keep the data of {}, replace {}", labels(others), own.named());
-                add(condition, advise(&after_stop, &RepairChoice { repair, ..*choice }));
+                found.push(Alternative {
+                    condition: sentence!("to keep the data of {}, replace {}", labels(others), own.named()),
+                    next: advise(&after_stop(evidence), &RepairChoice { repair, ..*choice }),
+                });
             }
+            found
         }
-        Repair::Replace(peer) if own.is_restored() && matches!(own.data, OwnData::Good(_)) => add(
-            "to keep the restored data of this host, give up the other cluster".into(),
-            save_on(peer.named())
-                .then("stop etcd on all members of its cluster")
-                .then(diagnose_again())
-                .with_copies(list_copies(evidence)),
-        ),
-        Repair::Replace(peer) | Repair::Join(peer)
-            if choice.loses_own_writes
-                && peer.running().is_some_and(|etcd| etcd.has_lost_writes == Some(true)) =>
-        {
-            add(
-                KEEP_OWN.into(),
-                advise_new_cluster(&after_stop, &best_source(evidence, &running_peers(evidence))),
-            );
+        Repair::Replace(peer) if own.is_restored() && own.data.is_good() => {
+            vec![keep_restored_data(evidence, peer)]
         }
-        Repair::PutBack(_) if choice.loses_own_writes => add(ON_PURPOSE.into(), accept),
-        Repair::NewCluster(_) if evidence.revision_after_loss.is_some() => add(ON_PURPOSE.into(), accept),
-        _ => {}
+        Repair::Replace(peer) | Repair::Join(peer) if choice.loses_own_writes && has_lost_writes(peer) => {
+            let source = best_source(evidence, &running_peers(evidence));
+            vec![keep_own_data(evidence, &source)]
+        }
+        Repair::PutBack(_) if choice.loses_own_writes => vec![accept_change()],
+        Repair::NewCluster(_) if evidence.revision_after_loss.is_some() => vec![accept_change()],
+        _ => Vec::new(),
     }
-    found
+}
+
+fn has_lost_writes(peer: &Peer) -> bool {
+    peer.running().is_some_and(|etcd| etcd.has_lost_writes == Some(true))
+}
+
+fn give_up_members(
+    evidence: &RepairEvidence,
+    members: &[UntrustedText],
+    source: &RepairSource,
+) -> Alternative {
+    let names = Sentence::from_names(members);
+    let condition = sentence!("if the data of {} is gone for good, the quorum cannot return", names);
+    let next = if must_stop(evidence) {
+        advise_new_cluster(&after_stop(evidence), source)
+    } else {
+        advise_new_cluster(evidence, source)
+    };
+    Alternative { condition, next }
+}
+
+fn keep_own_data(evidence: &RepairEvidence, source: &RepairSource) -> Alternative {
+    Alternative {
+        condition: "to keep the data of this host, make a new cluster".into(),
+        next: advise_new_cluster(&after_stop(evidence), source),
+    }
+}
+
+fn keep_restored_data(evidence: &RepairEvidence, peer: &Peer) -> Alternative {
+    Alternative {
+        condition: "to keep the restored data of this host, give up the other cluster".into(),
+        next: save_on(peer.named())
+            .then("stop etcd on all members of its cluster")
+            .then(diagnose_again())
+            .with_copies(list_copies(evidence)),
+    }
+}
+
+fn accept_change() -> Alternative {
+    Alternative {
+        condition: "if you have replaced the data on purpose, keep it".into(),
+        next: NextStep::etcdtop("accept the change while etcd runs", "diagnose --accept-change"),
+    }
+}
+
+/// Returns the evidence as it is after the steps of [`advise`] have stopped etcd on this host.
+fn after_stop(evidence: &RepairEvidence) -> RepairEvidence {
+    let mut stopped = evidence.clone();
+    stopped.own.setup.installation = evidence.own.setup.installation.stopped();
+    stopped
 }
 
 fn save_on(host: impl Into<Sentence>) -> NextStep {
     NextStep::shell("save a snapshot", "etcdtop snapshot save").on(host)
 }
 
-fn advise_put_back(installation: &Installation, unused: &UnusedData, loss: &str) -> NextStep {
-    let path = quoted_path(&unused.path);
-    if let Some(original) = &unused.original_path {
-        let command = format!("mv -T --backup=numbered {path} {}", quoted_path(original));
-        return NextStep::shell(format!("move its data back{loss}"), command);
-    }
-    NextStep::from(match installation.kind {
-        InstallationKind::Kubeadm => format!("set the hostPath for its --data-dir to {path}{loss}"),
-        kind if kind.is_managed() => format!("make {} use {path}{loss}", installation.row().name),
-        _ => format!("set its --data-dir to {path}{loss}"),
-    })
-}
-
 /// Returns the steps of a repair. If it can lose data, they have the table of copies.
 pub fn advise(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
-    let RepairChoice { repair, loses_own_writes } = choice;
-    let loss = if *loses_own_writes { ", which loses the writes that only this host has" } else { "" };
-    let next =
-        advise_managed_member(evidence, repair, loss).unwrap_or_else(|| steps_of(evidence, repair, loss));
-    let next = copy_first(evidence, repair, next);
-    if *loses_own_writes { next.with_copies(list_copies(evidence)) } else { next }
+    let steps = match steps_of_distribution(evidence, choice) {
+        Some(steps) => steps,
+        None => steps_of(evidence, choice),
+    };
+    let next = copy_first(evidence, &choice.repair, steps);
+    if choice.loses_own_writes { next.with_copies(list_copies(evidence)) } else { next }
 }
 
-fn steps_of(evidence: &RepairEvidence, repair: &Repair, loss: &str) -> NextStep {
+/// Returns the end of the sentence of the step that loses writes. Empty if the repair loses none.
+const fn loss_clause(choice: &RepairChoice) -> &'static str {
+    if !choice.loses_own_writes {
+        return "";
+    }
+    match choice.repair {
+        Repair::PutBack(_) => ", which loses the writes since the change",
+        _ => ", which loses the writes that only this host has",
+    }
+}
+
+fn steps_of(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
     let own = &evidence.own;
     let installation = &own.setup.installation;
+    let loss = loss_clause(choice);
     let stop = stop_etcd_step(installation);
-    let disable = stop.clone().then(installation.by_owner("disable the etcd service", "keep etcd stopped"));
-    let start = advise_start(own);
-    let first_stop = if must_stop(evidence) { stop.clone() } else { NextStep::default() };
-    match repair {
+    match &choice.repair {
         Repair::Nothing => NextStep::etcdtop("find out what this member needs", "diagnose"),
         Repair::Mount(path) => stop
             .then(format!("mount {}", quoted_path(path)))
             .then("if that disk is lost, remove its mount from /etc/fstab, or its mount unit")
             .then(diagnose_again()),
-        Repair::Reconnect(names) => NextStep::from(sentence!(
-            "open the peer port in the firewalls between this host and {}",
-            Sentence::from_names(names)
-        ))
-        .then(installation.by_owner("check --listen-peer-urls there".into(), NextStep::default())),
+        Repair::Reconnect(names) => advise_reconnect(installation, names),
         // The other members may have started empty too, so the last step is not a start.
         Repair::PutBack(unused) => {
-            let loss = if loss.is_empty() { "" } else { ", which loses the writes since the change" };
             stop.then(advise_put_back(installation, unused, loss)).then(diagnose_again())
         }
         Repair::Start if needs_choice_before_start(evidence) => advise_start_or_restore(evidence),
         Repair::Start if evidence.fallen_revision().is_some() => search_files(evidence, own.data.revision())
-            .then(start.after("continue only if you keep the present data"))
+            .then("continue only if you keep the present data")
+            .then(advise_start(own))
             .with_copies(list_copies(evidence)),
-        Repair::Start => start,
-        Repair::RebuildDb if own.is_db_absent => start.only_if("because its WAL has all writes"),
-        Repair::RebuildDb => {
-            let db = own.setup.data_dir.clone().unwrap_or_default().join("member/snap/db");
-            let command = format!("mv {} {}", quoted_path(&db), quoted_path(&db.with_extension("damaged")));
-            NextStep::shell("move the db away, because its WAL has all writes", command).then(start)
-        }
+        Repair::Start => advise_start(own),
+        Repair::RebuildDb => advise_rebuild(own),
         Repair::RevertDb(previous) => advise_revert(&own.setup, *previous),
         Repair::FindDataOrStart => search_files(evidence, None)
             .then(search_members(evidence))
-            .then(start.after("continue only if this cluster has never run"))
+            .then("continue only if this cluster has never run")
+            .then(advise_start(own))
             .with_copies(list_copies(evidence)),
         Repair::StartOthers { members, .. } => {
             let peers = evidence.peers.iter().filter(|peer| members.contains(peer.label()));
-            first_stop
+            stop_if_needed(evidence)
                 .then(diagnose_members(evidence, peers, "check the data"))
                 .then(sentence!("start etcd on {} if the data is good", Sentence::from_names(members)))
         }
@@ -218,21 +272,23 @@ fn steps_of(evidence: &RepairEvidence, repair: &Repair, loss: &str) -> NextStep 
             .then(save_on(labels(others)))
             .then(diagnose_on(labels(others), "look for their former data"))
             .then("if that data is lost, choose the data to keep"),
-        Repair::DiagnoseOthers(names) => first_stop
+        Repair::DiagnoseOthers(names) => stop_if_needed(evidence)
             .then("keep its data")
             .then(diagnose_on(Sentence::from_names(names), "find out why there is no leader")),
         Repair::Replace(peer) if own.role == OwnRole::Learner => {
             stop.then(change_member(own, peer, "remove", loss)).then("add it again")
         }
         Repair::Replace(peer) => stop.then(change_member(own, peer, "replace", loss)),
-        Repair::Join(peer) => disable
+        Repair::Join(peer) => stop_and_disable(installation)
             .then("continue only if this host must be a member again")
             .then(add_member(own, loss).on(peer.named())),
         Repair::StartAsNew(members) => stop.then(advise_first_start(own, members, loss)),
         Repair::KeepStopped(name) => stop
             .then(diagnose_on(NamedMember::from_name(name), "repair the other cluster"))
             .then("if its data is wrong, stop etcd there instead"),
-        Repair::Disable => disable.then("keep its data until the other members are healthy"),
+        Repair::Disable => {
+            stop_and_disable(installation).then("keep its data until the other members are healthy")
+        }
         Repair::RestoreHere(name) => diagnose_on(
             NamedMember::from_name(name),
             sentence!("get the command that restores {}{loss}", own.named()),
@@ -242,35 +298,78 @@ fn steps_of(evidence: &RepairEvidence, repair: &Repair, loss: &str) -> NextStep 
             NextStep::etcdtop(text, "diagnose --explain")
         }
         Repair::KeepOneCluster { .. } => advise_on_two_clusters().with_copies(list_copies(evidence)),
-        Repair::NewCluster(new) => advise_new_cluster(evidence, new),
+        Repair::NewCluster(source) => advise_new_cluster(evidence, source),
     }
 }
 
 /// Returns `None` unless a distribution has its own procedure for this repair.
-fn advise_managed_member(evidence: &RepairEvidence, repair: &Repair, loss: &str) -> Option<NextStep> {
+fn steps_of_distribution(evidence: &RepairEvidence, choice: &RepairChoice) -> Option<NextStep> {
     let own = &evidence.own;
     let installation = &own.setup.installation;
-    let replace = installation.manual(Procedure::Replace)?;
+    let replace_manual = installation.manual(Procedure::Replace)?;
+    let loss = loss_clause(choice);
     let stop = stop_etcd_step(installation);
-    let next = match repair {
-        Repair::Replace(peer) => stop.then(sentence!("replace it with the data of {}{loss}", peer.named())),
-        Repair::Join(peer) => stop.then(sentence!("let it join the cluster of {}{loss}", peer.named())),
-        // The distribution adds the member itself, and etcd refuses that while a voter does not run.
-        Repair::StartAsNew(members) => match own.entry_in(members).filter(|entry| !entry.is_learner) {
-            Some(entry) => {
-                let remove = Means::EtcdtopOnHost(format!("member remove {}", entry.id));
-                stop.then(NextStep::new("remove the member that blocks the join", remove).on("another host"))
-            }
-            None => stop,
+    let next = match &choice.repair {
+        Repair::Replace(peer) => {
+            stop.then(sentence!("replace it with the data of {}{loss}", peer.named())).then(replace_manual)
         }
-        .then(format!("let it join again{loss}")),
+        Repair::Join(peer) => {
+            stop.then(sentence!("let it join the cluster of {}{loss}", peer.named())).then(replace_manual)
+        }
+        Repair::StartAsNew(members) => stop
+            .then(remove_unstarted_voter(own, members))
+            .then(format!("let it join again{loss}"))
+            .then(replace_manual),
         Repair::RestoreHere(_) | Repair::RestoreOthers(_) => {
-            let restore = installation.manual(Restore)?;
-            return Some(NextStep::from(restore).after(format!("finish the restore{loss}")));
+            NextStep::from(format!("finish the restore{loss}")).then(installation.manual(Restore)?)
         }
         _ => return None,
     };
-    Some(next.then(replace))
+    Some(next)
+}
+
+/// A distribution adds the member itself, and etcd refuses that while a voter does not run.
+fn remove_unstarted_voter(own: &OwnMember, members: &[MemberRecord]) -> NextStep {
+    let Some(entry) = own.entry_in(members) else { return NextStep::default() };
+    if entry.is_learner {
+        return NextStep::default();
+    }
+    let remove = Means::EtcdtopOnHost(format!("member remove {}", entry.id));
+    NextStep::new("remove the member that blocks the join", remove).on("another host")
+}
+
+fn advise_reconnect(installation: &Installation, names: &[UntrustedText]) -> NextStep {
+    let names = Sentence::from_names(names);
+    NextStep::from(sentence!("open the peer port in the firewalls between this host and {}", names))
+        .then(installation.by_owner("check --listen-peer-urls there".into(), NextStep::default()))
+}
+
+fn advise_put_back(installation: &Installation, unused: &UnusedData, loss: &str) -> NextStep {
+    let path = quoted_path(&unused.path);
+    if let Some(original) = &unused.original_path {
+        let command = format!("mv -T --backup=numbered {path} {}", quoted_path(original));
+        return NextStep::shell(format!("move its data back{loss}"), command);
+    }
+    if installation.kind == InstallationKind::Kubeadm {
+        return format!("set the hostPath for its --data-dir to {path}{loss}").into();
+    }
+    if installation.kind.is_managed() {
+        return format!("make {} use {path}{loss}", installation.row().name).into();
+    }
+    format!("set its --data-dir to {path}{loss}").into()
+}
+
+fn advise_rebuild(own: &OwnMember) -> NextStep {
+    if own.is_db_absent {
+        return advise_start(own).only_if("because its WAL has all writes");
+    }
+    let db = db_path(&own.setup);
+    let command = format!("mv {} {}", quoted_path(&db), quoted_path(&db.with_extension("damaged")));
+    NextStep::shell("move the db away, because its WAL has all writes", command).then(advise_start(own))
+}
+
+fn db_path(setup: &OwnSetup) -> PathBuf {
+    setup.data_dir.clone().unwrap_or_default().join("member/snap/db")
 }
 
 fn add_member(own: &OwnMember, loss: &str) -> NextStep {
@@ -284,6 +383,14 @@ fn must_stop(evidence: &RepairEvidence) -> bool {
     evidence.has_lost_data() || evidence.own.origin == DataOrigin::NewWal
 }
 
+fn stop_if_needed(evidence: &RepairEvidence) -> NextStep {
+    if must_stop(evidence) { stop_etcd_step(&evidence.own.setup.installation) } else { NextStep::default() }
+}
+
+fn stop_and_disable(installation: &Installation) -> NextStep {
+    stop_etcd_step(installation).then(installation.by_owner("disable the etcd service", "keep etcd stopped"))
+}
+
 fn advise_start(own: &OwnMember) -> NextStep {
     let start = own.setup.installation.start_advice();
     if own.setup.has_force_new_cluster { start.after(REMOVE_FORCE_FLAG) } else { start }
@@ -294,7 +401,7 @@ fn advise_start(own: &OwnMember) -> NextStep {
 pub fn advise_revert(setup: &OwnSetup, previous: PreviousDb) -> NextStep {
     /// Before 1.4, the command has other arguments.
     const INSTALL_BBOLT: &str = "GOBIN=/usr/local/bin go install go.etcd.io/bbolt/cmd/bbolt@v1.4.3";
-    let db = quoted_path(&setup.data_dir.clone().unwrap_or_default().join("member/snap/db"));
+    let db = quoted_path(&db_path(setup));
     // In the data directory, bbolt would follow a link of etcd's user.
     let place = quoted_path(setup.copy_directory.as_deref().unwrap_or(Path::new("/var/tmp")));
     let next =
@@ -329,9 +436,10 @@ fn advise_first_start(own: &OwnMember, members: &[MemberRecord], loss: &str) -> 
     if own.data == OwnData::Missing { start } else { start.after(format!("move {paths} away{loss}")) }
 }
 
-/// A command on this host works only if it reaches the members with the quorum.
+/// Returns the step `member VERB`. On this host, it works only if it reaches the members with the quorum.
 fn change_member(own: &OwnMember, peer: &Peer, verb: &str, loss: &str) -> NextStep {
-    let (text, arguments) = (format!("{verb} it{loss}"), format!("member {verb} {}", argument(own, peer)));
+    let text = format!("{verb} it{loss}");
+    let arguments = format!("member {verb} {}", member_argument(own, peer));
     if peer.running().is_some_and(|etcd| etcd.is_polled) {
         NextStep::etcdtop(text, arguments)
     } else {
@@ -340,24 +448,33 @@ fn change_member(own: &OwnMember, peer: &Peer, verb: &str, loss: &str) -> NextSt
 }
 
 /// Returns the name of the member of this host in the cluster of `peer`, or its id if the name is not unique.
-fn argument(own: &OwnMember, peer: &Peer) -> String {
-    let members = peer.running().map_or(&[][..], |etcd| &etcd.members);
-    match own.entry_in(members) {
-        Some(entry) if members.iter().filter(|m| m.name == entry.name).count() > 1 => entry.id.to_string(),
-        entry => shell_quoted(entry.map_or(&own.name, |entry| &entry.name).raw()),
+fn member_argument(own: &OwnMember, peer: &Peer) -> String {
+    if let Some(etcd) = peer.running()
+        && let Some(entry) = own.entry_in(&etcd.members)
+    {
+        let is_unique = etcd.members.iter().filter(|m| m.name == entry.name).count() == 1;
+        return if is_unique { shell_quoted(entry.name.raw()) } else { entry.id.to_string() };
     }
+    shell_quoted(own.name.raw())
 }
 
+/// Returns the value of `--initial-cluster`.
 fn initial_cluster(own: &OwnMember, members: &[MemberRecord]) -> String {
-    let entries = members.iter().flat_map(|m| {
-        let name = match m.name.raw() {
-            _ if m.has_peer_url(&own.peer_urls) => own.name.raw().to_owned(),
-            "" => m.id.to_string(),
-            name => name.to_owned(),
+    let mut entries = Vec::new();
+    for m in members {
+        let name = if m.has_peer_url(&own.peer_urls) {
+            own.name.raw().to_owned()
+        } else if m.name.is_empty() {
+            m.id.to_string()
+        } else {
+            m.name.raw().to_owned()
         };
-        m.peer_urls.iter().map(move |url| format!("{name}={}", url.raw()))
-    });
-    entries.sorted().join(",")
+        for url in &m.peer_urls {
+            entries.push(format!("{name}={}", url.raw()));
+        }
+    }
+    entries.sort();
+    entries.join(",")
 }
 
 /// Returns whether the only member can start, and a file may have data that its db lacks.
@@ -483,41 +600,57 @@ fn use_source(evidence: &RepairEvidence, source: &RepairSource, text: String) ->
 }
 
 fn new_cluster_step(own: &OwnMember, source: &RepairSource, text: String) -> NextStep {
-    let setup = &own.setup;
-    let is_static_pod = setup.installation.is_active_static_pod();
-    let data_dir =
-        setup.data_dir.as_deref().map(|d| format!(" --data-dir={}", quoted_path(d))).unwrap_or_default();
-    let wal = match &setup.missing_wal {
-        Some(wal) if !is_static_pod && own.data != OwnData::Missing => {
-            format!(" --wal-dir={}", quoted_path(wal))
-        }
-        _ => String::new(),
-    };
     match source {
-        RepairSource::OwnDb(_) => {
-            let is_found =
-                is_static_pod || setup.is_default && setup.installation.kind != InstallationKind::Kubeadm;
-            let flag = if is_found { "" } else { &data_dir };
-            NextStep::etcdtop(text, format!("recover quorum{flag}{wal}"))
-        }
+        RepairSource::OwnDb(_) => recover_step(own, text),
         RepairSource::Member(name, _) => NextStep::new(text, Means::EtcdtopOnHost("recover quorum".into()))
             .on(NamedMember::from_name(name)),
-        RepairSource::File(copy) => {
-            let target = if is_static_pod { " --static-pods" } else { &data_dir };
-            let (mut next, mut file) = (NextStep::default(), quoted_path(&copy.path));
-            // A restore moves the directory `member`, so it refuses a file in it.
-            // With -PT, cp follows no link of etcd's user.
-            if let Some(data) =
-                setup.data_dir.as_ref().filter(|data| copy.path.starts_with(data.join("member")))
-            {
-                let from = std::mem::replace(&mut file, quoted_path(&data.join("copy.db")));
-                next = NextStep::shell("copy the file", format!("cp -PT --remove-destination {from} {file}"));
-            }
-            let command = format!("snapshot restore {file}{target}{wal}{}", restore_flags(own, copy));
-            next.then(NextStep::offline(text, command))
-        }
+        RepairSource::File(copy) => restore_steps(own, copy, text),
         RepairSource::Unknown => NextStep::offline(text, "snapshot list"),
     }
+}
+
+fn recover_step(own: &OwnMember, text: String) -> NextStep {
+    let setup = &own.setup;
+    let finds_data_dir = setup.installation.is_active_static_pod()
+        || (setup.is_default && setup.installation.kind != InstallationKind::Kubeadm);
+    let data_dir = if finds_data_dir { String::new() } else { data_dir_flag(setup) };
+    NextStep::etcdtop(text, format!("recover quorum{data_dir}{}", wal_dir_flag(own)))
+}
+
+fn restore_steps(own: &OwnMember, copy: &DataCopy, text: String) -> NextStep {
+    let setup = &own.setup;
+    let mut next = NextStep::default();
+    let mut file = quoted_path(&copy.path);
+    // A restore moves the directory `member`, so it refuses a file in it.
+    if let Some(data_dir) = &setup.data_dir
+        && copy.path.starts_with(data_dir.join("member"))
+    {
+        let outside = quoted_path(&data_dir.join("copy.db"));
+        // With -PT, cp follows no link of etcd's user.
+        next = NextStep::shell("copy the file", format!("cp -PT --remove-destination {file} {outside}"));
+        file = outside;
+    }
+    let target = if setup.installation.is_active_static_pod() {
+        " --static-pods".into()
+    } else {
+        data_dir_flag(setup)
+    };
+    let command = format!("snapshot restore {file}{target}{}{}", wal_dir_flag(own), restore_flags(own, copy));
+    next.then(NextStep::offline(text, command))
+}
+
+fn data_dir_flag(setup: &OwnSetup) -> String {
+    let Some(path) = &setup.data_dir else { return String::new() };
+    format!(" --data-dir={}", quoted_path(path))
+}
+
+/// Returns the flag for data that has lost its WAL. Empty in all other cases.
+fn wal_dir_flag(own: &OwnMember) -> String {
+    if own.setup.installation.is_active_static_pod() || own.data == OwnData::Missing {
+        return String::new();
+    }
+    let Some(path) = &own.setup.missing_wal else { return String::new() };
+    format!(" --wal-dir={}", quoted_path(path))
 }
 
 /// The new cluster has only this member, so it works whichever hosts are left.
@@ -538,15 +671,16 @@ pub(super) fn stop_silent_members(evidence: &RepairEvidence) -> NextStep {
 }
 
 fn stop_on(evidence: &RepairEvidence, names: Sentence) -> NextStep {
-    let installation = &evidence.own.setup.installation;
-    match installation.container {
-        _ if names.is_empty() => NextStep::default(),
-        Some(_) => NextStep::from("stop etcd").on(names),
-        None => {
-            stop_etcd_step(&Installation { unit: installation.shared_unit(), ..installation.kind.into() })
-                .on(names)
-        }
+    if names.is_empty() {
+        return NextStep::default();
     }
+    let own = &evidence.own.setup.installation;
+    // The containers of other members have other names.
+    if own.container.is_some() {
+        return NextStep::from("stop etcd").on(names);
+    }
+    let of_peers = Installation { unit: own.shared_unit(), ..own.kind.into() };
+    stop_etcd_step(&of_peers).on(names)
 }
 
 /// Returns the steps that stop all members. Those with data come last.
@@ -555,22 +689,39 @@ fn stop_on(evidence: &RepairEvidence, names: Sentence) -> NextStep {
 /// stops first, the supervisors of the others start an empty cluster.
 fn stop_steps(evidence: &RepairEvidence, source: &RepairSource) -> NextStep {
     let installation = &evidence.own.setup.installation;
-    let source = match source {
-        RepairSource::Unknown => return NextStep::default(),
-        RepairSource::Member(name, _) => Some(name),
-        RepairSource::OwnDb(_) | RepairSource::File(_) => None,
-    };
     // A restore stops the static pod of its host by itself, and needs its manifest.
     let is_static_pod = installation.is_active_static_pod();
-    let running = running_peers(evidence).into_iter().filter(|p| !is_static_pod || source != Some(&p.name()));
-    let (last, first): (Vec<_>, Vec<_>) =
-        running.partition(|p| p.relation == ClusterRelation::Same && p.etcd.revision.is_some());
-    let [first, last] = [first, last].map(|group| stop_on(evidence, labels(group.iter().map(|p| p.peer))));
-    let others = first.then(last);
+    let mut running = running_peers(evidence);
+    if is_static_pod && let RepairSource::Member(name, _) = source {
+        running.retain(|p| p.name() != *name);
+    }
+    let silent = stop_silent_members(evidence);
+    let peers = stop_running_peers(evidence, &running);
     let own = stop_etcd_step(installation).on("this host");
-    stop_silent_members(evidence).then(match source {
-        None if is_static_pod => others,
-        None if evidence.own.data.may_start() && !evidence.has_lost_data() => others.then(own),
-        _ => own.then(others),
-    })
+    match source {
+        RepairSource::Unknown => NextStep::default(),
+        RepairSource::Member(..) => silent.then(own).then(peers),
+        RepairSource::OwnDb(_) | RepairSource::File(_) => {
+            if is_static_pod {
+                silent.then(peers)
+            } else if evidence.can_start_with_own_data() {
+                silent.then(peers).then(own)
+            } else {
+                silent.then(own).then(peers)
+            }
+        }
+    }
+}
+
+fn stop_running_peers(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> NextStep {
+    let mut with_data = Vec::new();
+    let mut without_data = Vec::new();
+    for p in running {
+        if p.is_in_same_cluster() && p.etcd.revision.is_some() {
+            with_data.push(p.peer);
+        } else {
+            without_data.push(p.peer);
+        }
+    }
+    stop_on(evidence, labels(without_data)).then(stop_on(evidence, labels(with_data)))
 }

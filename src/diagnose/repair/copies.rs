@@ -1,10 +1,21 @@
-//! The three rules of every repair: show the copies, look for the rest, and copy before a start.
+//! The three rules that protect the copies of the data in every repair.
+//!
+//! 1. **Show the copies.** The table has each known copy with its revision, and each place that was not
+//!    checked.
+//! 2. **Look for the rest.** Before a step gives up data, the operator checks the mounts, the unread files,
+//!    the held snapshots, and the members that have reported no revision.
+//! 3. **Copy before a start.** A leader can overwrite writes that only a stopped member has. So its data is
+//!    copied first if a peer may run and was not compared with it. No copy is needed if one exists, if the
+//!    repair keeps the data, or if a peer with a quorum is proven to have the writes.
+//!
+//! Example: m1 is stopped at revision 900, and the repair is to start it.
+//! If m2 is unreachable, the steps begin with `cp -aH` (3). If m2 and m3 are both stopped, they do not.
 
 use std::cmp::Reverse;
 
 use itertools::Itertools;
 
-use super::choice::{Repair, written_revision};
+use super::choice::Repair;
 use super::cluster_relation::{
     ClusterRelation, RunningPeer, may_have_removed, running_peers, started_members,
 };
@@ -24,24 +35,45 @@ const SEEN_EARLIER: &str = "seen earlier";
 
 /// Rule 1: returns every known copy, and what could not be checked.
 pub fn list_copies(evidence: &RepairEvidence) -> Vec<CopyRow> {
-    let (own, now) = (&evidence.own, evidence.read_at);
-    let state = match own.data {
-        _ if evidence.has_lost_data() => "started empty",
-        OwnData::Good(_) => "readable",
-        OwnData::DbOnly(_) => "only the db is usable",
-        OwnData::Damaged => "damaged",
-        OwnData::Missing => "no data",
-        OwnData::Unreadable => "not readable",
-    };
-    let mut rows =
-        vec![CopyRow::new("this host", own.data.revision(), state).written_at(own.written_at, now)];
+    let mut rows = own_rows(evidence);
+    rows.extend(file_rows(evidence));
+    rows.extend(peer_rows(evidence));
+    if rows.iter().all(|row| row.revision < evidence.remembered_revision) {
+        rows.push(CopyRow::new(SEEN_EARLIER, evidence.remembered_revision, "no known copy has it"));
+    }
+    rows
+}
+
+fn own_rows(evidence: &RepairEvidence) -> Vec<CopyRow> {
+    let own = &evidence.own;
+    let db = CopyRow::new("this host", own.data.revision(), own_state(evidence));
+    let mut rows = vec![db.written_at(own.written_at, evidence.read_at)];
     if let Some(previous) = own.previous_db {
         rows.push(CopyRow::new("its db, one transaction earlier", Some(previous.revision), "valid"));
     }
     if own.unapplied_entries > 0 {
         rows.push(CopyRow::new("its WAL", None, format!("{} later entries", own.unapplied_entries)));
     }
+    rows
+}
+
+fn own_state(evidence: &RepairEvidence) -> &'static str {
+    if evidence.has_lost_data() {
+        return "started empty";
+    }
+    match evidence.own.data {
+        OwnData::Good(_) => "readable",
+        OwnData::DbOnly(_) => "only the db is usable",
+        OwnData::Damaged => "damaged",
+        OwnData::Missing => "no data",
+        OwnData::Unreadable => "not readable",
+    }
+}
+
+fn file_rows(evidence: &RepairEvidence) -> Vec<CopyRow> {
+    let now = evidence.read_at;
     let candidates = evidence.restore_candidates();
+    let mut rows = Vec::new();
     for (rank, copy) in evidence.copies.iter().sorted_by_key(|copy| Reverse(copy.revision)).enumerate() {
         let is_folded = rank >= MAX_FILES && !candidates.contains(&copy);
         rows.push(CopyRow { is_folded, ..CopyRow::from_file(copy, now) });
@@ -54,32 +86,36 @@ pub fn list_copies(evidence: &RepairEvidence) -> Vec<CopyRow> {
         let row = CopyRow::new(quoted_path(&copy.path), None, &copy.reason);
         rows.push(CopyRow { is_folded: rank >= MAX_FILES, ..row.written_at(copy.written_at, now) });
     }
+    rows
+}
+
+fn peer_rows(evidence: &RepairEvidence) -> Vec<CopyRow> {
+    let mut rows = Vec::new();
     for p in running_peers(evidence) {
-        rows.push(CopyRow::new(p.name().to_string(), p.etcd.revision, member_state(evidence, &p)));
+        rows.push(CopyRow::new(p.name().to_string(), p.etcd.revision, peer_state(evidence, &p)));
     }
-    for (state, text) in [(PeerState::Stopped, "stopped"), (PeerState::Unreachable, "no response")] {
-        let names = labels(started_members(evidence).filter(|peer| peer.state == state));
-        if !names.is_empty() {
-            rows.push(CopyRow::new(names.to_string(), None, format!("{text}: not checked")));
-        }
+    let stopped = labels(started_members(evidence).filter(|peer| peer.state == PeerState::Stopped));
+    if !stopped.is_empty() {
+        rows.push(CopyRow::new(stopped.to_string(), None, "stopped: not checked"));
+    }
+    let unreachable = labels(started_members(evidence).filter(|peer| peer.state == PeerState::Unreachable));
+    if !unreachable.is_empty() {
+        rows.push(CopyRow::new(unreachable.to_string(), None, "no response: not checked"));
     }
     if evidence.is_member_list_unknown {
         rows.push(CopyRow::new("other members", None, "the member list is unknown"));
     }
-    if rows.iter().all(|row| row.revision < evidence.remembered_revision) {
-        rows.push(CopyRow::new(SEEN_EARLIER, evidence.remembered_revision, "no known copy has it"));
-    }
     rows
 }
 
-fn member_state(evidence: &RepairEvidence, p: &RunningPeer<'_>) -> &'static str {
-    match (p.relation, p.etcd.has_lost_writes) {
-        (ClusterRelation::Same, None) => "runs: not compared",
-        (ClusterRelation::Same, Some(_)) => "runs",
-        (ClusterRelation::Other, _) if may_have_removed(p.etcd, &evidence.own) => "runs without this member",
-        (ClusterRelation::Other, _) => "runs another cluster",
-        (ClusterRelation::Emptied, _) => "started empty",
-        (ClusterRelation::Diverged, _) => "lacks writes of this host",
+fn peer_state(evidence: &RepairEvidence, p: &RunningPeer<'_>) -> &'static str {
+    match p.relation {
+        ClusterRelation::Same if p.etcd.has_lost_writes.is_none() => "runs: not compared",
+        ClusterRelation::Same => "runs",
+        ClusterRelation::Other if may_have_removed(p.etcd, &evidence.own) => "runs without this member",
+        ClusterRelation::Other => "runs another cluster",
+        ClusterRelation::Emptied => "started empty",
+        ClusterRelation::Diverged => "lacks writes of this host",
     }
 }
 
@@ -114,24 +150,7 @@ pub(super) fn describe_newer(evidence: &RepairEvidence, kept: Option<Revision>) 
 
 /// Rule 2: returns the search for writes after the revision `kept`, on this host and in backups.
 pub(super) fn search_files(evidence: &RepairEvidence, kept: Option<Revision>) -> NextStep {
-    let mut next = NextStep::default();
-    if evidence.own.data == OwnData::Missing
-        || evidence.has_lost_data()
-        || evidence.fallen_revision().is_some()
-    {
-        let path = evidence.own.setup.data_dir.as_deref().map_or("its data".into(), quoted_path);
-        next = NextStep::shell(format!("check that the disk of {path} is mounted"), "lsblk -f")
-            .then("if the disk is not mounted, mount it while etcd is stopped, and diagnose again");
-    }
-    let unread = evidence.unread_copies.iter().take_while(|copy| !copy.is_unpacked);
-    if let Some(copy) = unread.min_by_key(|copy| copy.unpack_command.is_none()) {
-        let path = quoted_path(&copy.path);
-        next = next.then(match &copy.unpack_command {
-            Some(command) => NextStep::shell(format!("unpack {path}, which may be the newest copy"), command)
-                .then(diagnose_again()),
-            None => format!("look for newer data in {path} ({})", copy.reason).into(),
-        });
-    }
+    let mut next = check_mount(evidence).then(read_unread_copy(evidence));
     if let Some(held) = evidence.copies.iter().find(|copy| copy.is_held) {
         let command = format!("snapshot list {}", quoted_path(held.path.parent().unwrap_or(&held.path)));
         let text = "see why a snapshot is held: it has data that later copies lack";
@@ -141,6 +160,34 @@ pub(super) fn search_files(evidence: &RepairEvidence, kept: Option<Revision>) ->
         next = next.then(format!("look for a better copy, because {newer}"));
     }
     next
+}
+
+/// Returns no step unless this host has less data than it should.
+fn check_mount(evidence: &RepairEvidence) -> NextStep {
+    let own = &evidence.own;
+    let lacks_data =
+        own.data == OwnData::Missing || evidence.has_lost_data() || evidence.fallen_revision().is_some();
+    if !lacks_data {
+        return NextStep::default();
+    }
+    let path = own.setup.data_dir.as_deref().map_or("its data".into(), quoted_path);
+    NextStep::shell(format!("check that the disk of {path} is mounted"), "lsblk -f")
+        .then("if the disk is not mounted, mount it while etcd is stopped, and diagnose again")
+}
+
+/// Returns the steps for one unread file: the newest archive that a command can unpack, or else the newest
+/// file.
+fn read_unread_copy(evidence: &RepairEvidence) -> NextStep {
+    // The newest file is first. Files that are older than an unpacked archive no longer matter.
+    let unread = evidence.unread_copies.iter().take_while(|copy| !copy.is_unpacked).collect_vec();
+    for copy in &unread {
+        if let Some(command) = &copy.unpack_command {
+            let text = format!("unpack {}, which may be the newest copy", quoted_path(&copy.path));
+            return NextStep::shell(text, command).then(diagnose_again());
+        }
+    }
+    let Some(newest) = unread.first() else { return NextStep::default() };
+    format!("look for newer data in {} ({})", quoted_path(&newest.path), newest.reason).into()
 }
 
 /// Rule 2: returns the search on the members that have not reported a revision.
@@ -166,7 +213,8 @@ pub(super) fn diagnose_members<'a>(
     peers: impl Iterator<Item = &'a Peer>,
     text: &str,
 ) -> NextStep {
-    let (mut next, mut remote) = (NextStep::default(), Vec::new());
+    let mut next = NextStep::default();
+    let mut remote = Vec::new();
     for peer in peers {
         let container =
             evidence.containers.iter().find(|c| !c.is_running && peer.record.has_peer_url(&c.peer_urls));
@@ -183,19 +231,33 @@ pub(super) fn diagnose_members<'a>(
 /// Rule 3: returns whether a leader can overwrite writes that only this stopped member has.
 pub fn needs_private_copy(evidence: &RepairEvidence, repair: &Repair) -> bool {
     let own = &evidence.own;
-    let has_writes = written_revision(evidence).is_some() || own.data == OwnData::Unreadable;
-    let is_copied = evidence.copies.iter().any(|copy| {
-        copy.kind == CopyKind::OldData && copy.is_current && Some(copy.revision) == own.data.revision()
-    });
-    let keeps_data = repair.has_data_to_save() || matches!(repair, Repair::NewCluster(_) | Repair::Disable);
-    if own.is_running || !has_writes || is_copied || keeps_data {
+    let may_have_writes = own.data.has_writes() || own.data == OwnData::Unreadable;
+    if own.is_running || !may_have_writes || has_private_copy(evidence) {
         return false;
     }
-    let proven = running_peers(evidence).into_iter().filter(|p| p.etcd.has_lost_writes == Some(false));
-    let mut may_run = started_members(evidence).filter(|peer| peer.state != PeerState::Stopped);
-    // A member with a quorum has the data of its whole cluster.
-    proven.filter(|p| p.relation == ClusterRelation::Same).all(|p| !p.has_quorum)
-        && may_run.any(|peer| peer.running().is_none_or(|etcd| etcd.has_lost_writes.is_none()))
+    let keeps_data = repair.has_data_to_save() || matches!(repair, Repair::NewCluster(_) | Repair::Disable);
+    if keeps_data {
+        return false;
+    }
+    // A peer with a quorum has the data of its whole cluster.
+    if running_peers(evidence).iter().any(|p| p.is_in_same_cluster() && p.has_quorum && p.has_all_writes()) {
+        return false;
+    }
+    started_members(evidence).any(may_run_uncompared)
+}
+
+fn has_private_copy(evidence: &RepairEvidence) -> bool {
+    let revision = evidence.own.data.revision();
+    let mut old_data = evidence.copies.iter().filter(|copy| copy.kind == CopyKind::OldData);
+    old_data.any(|copy| copy.is_current && Some(copy.revision) == revision)
+}
+
+const fn may_run_uncompared(peer: &Peer) -> bool {
+    match &peer.state {
+        PeerState::Stopped => false,
+        PeerState::Unreachable => true,
+        PeerState::Running(etcd) => etcd.has_lost_writes.is_none(),
+    }
 }
 
 /// Rule 3: puts the private copy before `next`, if it is needed and not there yet.

@@ -1,6 +1,15 @@
-//! Members of one cluster that have different data.
+//! The steps for members of one cluster that have different data.
 //!
 //! A majority is no proof: two hosts can have restored an old snapshot, and the third one the newest.
+//! So the operator stops all writes, saves a snapshot of each version of the data, and compares them. Then:
+//! 1. Fewer than two versions can be saved: keep the data of all members, and diagnose each host.
+//! 2. No quorum of voters agrees: the operator chooses one member, and makes a new cluster from it.
+//! 3. A quorum agrees: there are two choices. One replaces the members that differ. The other makes a new
+//!    cluster from the differing member with the highest revision.
+//!    Choice A keeps the data of the majority, unless that member is proven to be ahead of all of it.
+//!
+//! Example: m1 and m2 are at revision 500, and m3 is at 900 with the same raft entries.
+//! Choice A makes a new cluster from m3, and choice B replaces m3.
 
 use itertools::Itertools;
 
@@ -11,47 +20,63 @@ use crate::advice::next_step::{Means, NextStep};
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
 use crate::model::{ClusterEvidence, ClusterView, Conflict, MemberView, Part, Sentence, sentence};
 
-/// Returns the steps that save and compare all sides, and then the repair for each choice.
+/// Returns the steps that save and compare each version of the data, and then the repair for each choice.
 pub fn advise_on_different_data(evidence: &ClusterEvidence, hashes: Option<&HashCheck>) -> NextStep {
     let majority = find_majority(evidence, hashes);
-    let others = evidence.responding().filter(|m| m.listed && !majority.contains(m));
-    let others = others.filter(|m| majority.is_empty() || is_named(evidence, hashes, m)).collect_vec();
-    let sides = majority.iter().take(1).chain(&others).copied().collect_vec();
-    let mut next = save_and_compare(&sides);
-    if sides.len() < 2 {
-        next = next
-            .then(evidence.installation().diagnose_advice("each host").after("keep the data of all members"));
-    } else if majority.is_empty() {
-        next = next.then("choose the member whose data you keep").then(keep_only(
-            evidence,
-            &"that member".into(),
-            "FILE",
-        ));
-    } else {
-        next = next.then(list_choices(evidence, &majority, &others));
+    let mut others = evidence.responding().filter(|m| m.listed && !majority.contains(m)).collect_vec();
+    if !majority.is_empty() {
+        others.retain(|m| is_known_to_differ(evidence, hashes, m));
     }
-    next.after("stop all writes").with_copies(list_members(evidence))
+    // One member stands for the whole majority.
+    let to_save = majority.iter().take(1).chain(&others).copied().collect_vec();
+    let repair = if to_save.len() < 2 {
+        NextStep::from("keep the data of all members")
+            .then(evidence.installation().diagnose_advice("each host"))
+    } else if majority.is_empty() {
+        let keep = keep_only(evidence, &"that member".into(), "FILE");
+        NextStep::from("choose the member whose data you keep").then(keep)
+    } else {
+        list_choices(evidence, &majority, &others)
+    };
+    NextStep::from("stop all writes")
+        .then(save_and_compare(&to_save))
+        .then(repair)
+        .with_copies(list_members(evidence))
+}
+
+/// One version of the data, and the steps that keep it.
+struct DataChoice {
+    members: Sentence,
+    steps: NextStep,
+}
+
+/// Rule 3.
+fn list_choices(evidence: &ClusterEvidence, majority: &[&MemberView], others: &[&MemberView]) -> NextStep {
+    let Some(best) = others.iter().max_by_key(|m| (m.last_revision(), key_count(m))) else {
+        return NextStep::default();
+    };
+    let mut replace_others = NextStep::default();
+    for m in others {
+        replace_others = replace_others.then(give_up(evidence, m));
+    }
+    let keep_majority =
+        DataChoice { members: Part::members(majority.iter().copied()).into(), steps: replace_others };
+    let name = Sentence::from(*best);
+    let keep_best = DataChoice { steps: keep_only(evidence, &name, &file_of(best)), members: name };
+    if is_ahead(evidence, best, majority) {
+        offer_choices(evidence, keep_best, keep_majority)
+    } else {
+        offer_choices(evidence, keep_majority, keep_best)
+    }
 }
 
 /// Choice A probably loses least. Choice B has only shell commands, so `NextStep::command` is that of A.
-fn list_choices(evidence: &ClusterEvidence, majority: &[&MemberView], others: &[&MemberView]) -> NextStep {
-    let mut keep_majority = NextStep::default();
-    for m in others {
-        keep_majority = keep_majority.then(give_up(evidence, m));
-    }
-    let Some(best) = others.iter().max_by_key(|m| (m.last_revision(), key_count(m))) else {
-        return keep_majority;
-    };
-    let name = Sentence::from(*best);
-    let keep_best = keep_only(evidence, &name, &file_of(best));
-    let mut choices = [(Part::members(majority.iter().copied()).into(), keep_majority), (name, keep_best)];
-    if is_ahead(evidence, best, majority) {
-        choices.reverse();
-    }
-    let [(a, keep_a), (b, keep_b)] = choices;
-    NextStep::from(sentence!("choose only one: A keeps the data of {}, and B that of {}", &a, &b))
-        .then(keep_a.with_label("A"))
-        .then(keep_b.with_label("B").with_flags(&evidence.connection))
+fn offer_choices(evidence: &ClusterEvidence, a: DataChoice, b: DataChoice) -> NextStep {
+    let question =
+        sentence!("choose only one: A keeps the data of {}, and B that of {}", &a.members, &b.members);
+    NextStep::from(question)
+        .then(a.steps.with_label("A"))
+        .then(b.steps.with_label("B").with_flags(&evidence.connection))
 }
 
 /// Returns the step for a learner with different data. It has got all of it from a leader.
@@ -72,7 +97,7 @@ fn save_to(m: &MemberView, path: &str) -> NextStep {
     NextStep::etcdtop(sentence!("save the data of {}", m), command)
 }
 
-fn is_named(view: &ClusterView, hashes: Option<&HashCheck>, m: &MemberView) -> bool {
+fn is_known_to_differ(view: &ClusterView, hashes: Option<&HashCheck>, m: &MemberView) -> bool {
     let Some(id) = m.id else { return false };
     view.conflicts.contains(&Conflict::RevisionsDiffer { member: m.id })
         || hashes.is_some_and(|check| check.different_members().contains(&id))
@@ -80,14 +105,19 @@ fn is_named(view: &ClusterView, hashes: Option<&HashCheck>, m: &MemberView) -> b
 
 /// Returns the voters that agree, or none if they are no quorum.
 fn find_majority<'a>(view: &'a ClusterView, hashes: Option<&HashCheck>) -> Vec<&'a MemberView> {
+    // The members differ, and the comparison cannot say which of them are the exception.
     let undecided = HashCheckResult::Differ { different_members: Vec::new() };
     if view.conflicts.contains(&Conflict::RevisionsDiffer { member: None })
         || hashes.is_some_and(|check| check.agreement() == undecided)
     {
         return Vec::new();
     }
-    let agreeing = view.responding().filter(|m| m.is_voter() && !is_named(view, hashes, m)).collect_vec();
-    if Some(agreeing.len()) >= view.quorum() { agreeing } else { Vec::new() }
+    let agreeing =
+        view.responding().filter(|m| m.is_voter() && !is_known_to_differ(view, hashes, m)).collect_vec();
+    if view.quorum().is_some_and(|quorum| agreeing.len() < quorum) {
+        return Vec::new();
+    }
+    agreeing
 }
 
 /// Without the conflict, a higher revision only shows a later poll.
@@ -96,7 +126,7 @@ fn is_ahead(view: &ClusterView, m: &MemberView, majority: &[&MemberView]) -> boo
         && majority.iter().all(|other| other.last_revision() < m.last_revision())
 }
 
-/// In one directory, the snapshots of two sides would look like a data loss.
+/// In one directory, the snapshots of two versions of the data would look like a data loss.
 /// The name of a member must not choose the parent directory.
 fn directory_of(m: &MemberView) -> String {
     format!("etcd-{}/", m.argument().replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_"))
@@ -106,16 +136,16 @@ fn file_of(m: &MemberView) -> String {
     directory_of(m) + "snapshot.db"
 }
 
-fn save_and_compare(sides: &[&MemberView]) -> NextStep {
-    if sides.is_empty() {
+fn save_and_compare(members: &[&MemberView]) -> NextStep {
+    if members.is_empty() {
         return NextStep::default();
     }
-    let directories = sides.iter().map(|m| directory_of(m)).join(" ");
+    let directories = members.iter().map(|m| directory_of(m)).join(" ");
     let mut next = NextStep::shell("make a directory for each side", format!("mkdir -p {directories}"));
-    for m in sides {
+    for m in members {
         next = next.then(save_to(m, &file_of(m)));
     }
-    for (older, newer) in sides.iter().sorted_by_key(|m| m.last_revision()).tuple_windows() {
+    for (older, newer) in members.iter().sorted_by_key(|m| m.last_revision()).tuple_windows() {
         let text =
             sentence!("compare them: only {} has the ADDED keys, and only {} the REMOVED ones", newer, older);
         let command = format!("snapshot diff {} {}", file_of(older), file_of(newer));

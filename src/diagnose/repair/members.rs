@@ -1,4 +1,19 @@
-//! The members of a cluster view as copies of the data, and the repairs that need no files of a host.
+//! The repairs that need no files of a host, and the table of the polled members as copies of the data.
+//!
+//! This host has not compared the data, so the step for a member that is down starts with its condition.
+//!
+//! The steps to restore a cluster from a host without a member depend on the installation:
+//! 1. Several snapshots fit: the operator chooses one.
+//! 2. A distribution has a manual: follow it. But if no snapshot is known and etcdtop can inspect the hosts,
+//!    rule 4 applies, because the hosts may have a copy.
+//! 3. etcdtop cannot inspect the hosts: `snapshot restore --dry-run` prints the steps.
+//! 4. Otherwise: run `diagnose` on the host of a member. If it finds no newer data, use the known snapshot.
+//!
+//! If one of the snapshots is held, the first step lists its directory.
+//!
+//! Example: a laptop has one snapshot of a cluster that systemd runs.
+//! The steps are to diagnose on the host of a member, and then to copy the snapshot there and read the plan
+//! of its restore (4).
 
 use super::copies::{describe_file, diagnose_on};
 use crate::advice::copy_table::CopyRow;
@@ -99,14 +114,16 @@ fn advise_only_file(evidence: &ClusterEvidence, copy: Option<&DataCopy>) -> Next
     let is_held = copy.is_some_and(|copy| copy.is_held);
     let snapshot = if is_held { "the held snapshot" } else { "the last good snapshot" };
     let installation = evidence.installation();
-    // Without a known file, the hosts may have a better copy.
-    if let Some(manual) = installation.manual(Procedure::Restore)
-        && (file.is_some() || !installation.row().can_inspect_host)
-    {
-        let file = file.map(|file| format!(", {file}")).unwrap_or_default();
-        return NextStep::from(format!("restore {snapshot}{file}")).then(manual);
+    let can_inspect_host = installation.row().can_inspect_host;
+    if let Some(manual) = installation.manual(Procedure::Restore) {
+        if let Some(file) = file {
+            return NextStep::from(format!("restore {snapshot}, {file}")).then(manual);
+        }
+        if !can_inspect_host {
+            return NextStep::from(format!("restore {snapshot}")).then(manual);
+        }
     }
-    if !installation.row().can_inspect_host {
+    if !can_inspect_host {
         let command = format!("snapshot restore --dry-run {}", file.as_deref().unwrap_or("FILE"));
         return NextStep::etcdtop(format!("get the steps to restore {snapshot}"), command);
     }

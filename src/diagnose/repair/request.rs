@@ -1,10 +1,40 @@
-//! Compares a request for a new cluster with the repair that loses least.
+//! Decides what blocks a restore or a `recover quorum` (a *recovery*) on this host, and what only warns.
+//!
+//! A peer is *left out* if the new cluster does not have it.
+//! For a restore, a peer is *apart* if it is left out, is not in the cluster of this host, and does not list
+//! this host.
+//!
+//! These block, and the first that applies is the only objection:
+//! 1. A repair without a new cluster exists:
+//!    - The disk of the data is not mounted.
+//!    - Left-out peers have a quorum, and are neither apart nor emptied.
+//!    - Left-out peers of the same cluster run, and the quorum can return with them.
+//!    - Only for a recovery: the data of this member is in another directory, it has a quorum with its peers,
+//!      or it was removed.
+//! 2. The command is for the member of another host.
+//!
+//! Otherwise the user gets each of these that applies:
+//!
+//! | | case | result |
+//! |---|---|---|
+//! | 3 | Recovery: the WAL has committed entries that the db lacks. | warns |
+//! | 4 | Recovery: a file or a running peer of the same cluster has a higher revision. | **blocks** |
+//! | 5 | Not 4, but another copy is newer, or may be. | warns |
+//! | 6 | A left-out peer runs, and is not apart. | **blocks** |
+//! | 7 | A peer that is apart runs. | warns |
+//! | 8 | Peers that the restore includes still have a quorum in the old cluster. | warns |
+//! | 9 | A left-out member is unreachable, so it may accept writes. | warns |
+//! | 10 | A left-out member does not run, or only the file lists it. | warns |
+//!
+//! Example: this host has m1 at revision 900, and a snapshot of revision 950. m2 and m3 are stopped.
+//! `recover quorum` is blocked (4). A restore of that snapshot as a cluster of m1 gets a warning (10).
+//! When m2 runs again, both are blocked (1).
 
 use itertools::Itertools;
 
 use super::advice::{advise, advise_new_cluster, stop_silent_members};
 use super::choice::{Repair, RepairSource, choose_repair};
-use super::cluster_relation::{ClusterRelation, RunningPeer, running_peers, started_members};
+use super::cluster_relation::{ClusterRelation, RunningPeer, has_joined, running_peers, started_members};
 use super::copies::{describe_newer, diagnose_on, labels};
 use crate::advice::next_step::NextStep;
 use crate::model::host::repair::{OwnData, OwnRole, Peer, PeerState, RepairEvidence};
@@ -72,10 +102,12 @@ impl Objection {
 impl ClusterRequest<'_> {
     /// Returns the name of the new member that has one of these peer URLs.
     fn member_at(&self, urls: &[UntrustedText]) -> Option<&str> {
-        let mut members = self.members.iter();
-        let (name, _) =
-            members.find(|(_, own)| urls.iter().any(|url| own.iter().any(|own| own == url.raw())))?;
-        Some(name)
+        for (name, member_urls) in self.members {
+            if urls.iter().any(|url| member_urls.iter().any(|member_url| member_url == url.raw())) {
+                return Some(name);
+            }
+        }
+        None
     }
 
     fn has_name(&self, name: &UntrustedText) -> bool {
@@ -84,225 +116,351 @@ impl ClusterRequest<'_> {
 
     /// Returns whether the user restores this peer too, on its host.
     fn includes(&self, peer: &Peer) -> bool {
-        self.member_at(&peer.record.peer_urls).is_some_and(|name| name != self.name)
-            || self.has_name(&peer.record.name) && peer.record.name.raw() != self.name
+        let record = &peer.record;
+        let has_its_url = self.member_at(&record.peer_urls).is_some_and(|name| name != self.name);
+        let has_its_name = self.has_name(&record.name) && record.name.raw() != self.name;
+        has_its_url || has_its_name
     }
 }
 
-/// Returns what speaks against the request. The first objection that blocks is the most important one.
-pub fn check_new_cluster(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Vec<Objection> {
-    if let Some(objection) = find_better_repair(evidence, request).or_else(|| check_host(evidence, request)) {
-        return vec![objection];
-    }
-    let mut objections = Vec::from_iter(check_wal(evidence, request));
-    objections.extend(check_source(evidence, request).or_else(|| check_newer_copies(evidence, request)));
-    objections.extend(check_running(evidence, request));
-    objections.extend(check_left_out(evidence, request));
-    objections
+/// The running peers, by their relation to a request.
+#[derive(Default)]
+struct PeerGroups<'a> {
+    /// Members of the new cluster.
+    included: Vec<RunningPeer<'a>>,
+    /// Left out, in a cluster that does not list this host. A restore cannot split that cluster.
+    apart: Vec<RunningPeer<'a>>,
+    /// Left out, and not apart.
+    conflicting: Vec<RunningPeer<'a>>,
 }
 
-fn join<'a>(peers: impl IntoIterator<Item = &'a RunningPeer<'a>>) -> Sentence {
+impl<'a> PeerGroups<'a> {
+    fn new(evidence: &'a RepairEvidence, request: &ClusterRequest<'_>) -> Self {
+        let mut groups = Self::default();
+        for p in running_peers(evidence) {
+            let omits_this_host = !p.etcd.members.is_empty() && p.own_entry.is_none();
+            if request.includes(p.peer) {
+                groups.included.push(p);
+            } else if !request.is_recovery && !p.is_in_same_cluster() && omits_this_host {
+                groups.apart.push(p);
+            } else {
+                groups.conflicting.push(p);
+            }
+        }
+        groups
+    }
+
+    fn conflicting_quorum(&self) -> Sentence {
+        sorted_names(
+            self.conflicting.iter().filter(|p| p.has_quorum && p.relation != ClusterRelation::Emptied),
+        )
+    }
+
+    /// Returns whether enough conflicting peers for a quorum run, but none says whether it has a leader.
+    fn has_unproven_quorum(&self) -> bool {
+        !self.conflicting_quorum().is_empty() && self.conflicting.iter().all(|p| p.etcd.has_leader.is_none())
+    }
+}
+
+fn sorted_names<'a>(peers: impl IntoIterator<Item = &'a RunningPeer<'a>>) -> Sentence {
     Sentence::from_names(peers.into_iter().map(|p| p.peer.label()).sorted())
 }
 
-/// A cluster that does not list this host cannot be split by a restore of a file.
-fn is_apart(p: &RunningPeer<'_>, request: &ClusterRequest<'_>) -> bool {
-    !request.is_recovery
-        && p.relation != ClusterRelation::Same
-        && p.entry.is_none()
-        && !p.etcd.members.is_empty()
+/// Returns the objections to the request. The first objection that blocks is the most important one.
+pub fn check_new_cluster(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Vec<Objection> {
+    let peers = PeerGroups::new(evidence, request);
+    if let Some(objection) = check_better_repair(evidence, request, &peers) {
+        return vec![objection];
+    }
+    if let Some(objection) = check_host(evidence, request) {
+        return vec![objection];
+    }
+    let mut objections = Vec::new();
+    objections.extend(check_wal(evidence, request));
+    match check_recovery_source(evidence, request) {
+        Some(block) => objections.push(block),
+        None => objections.extend(check_newer_copies(evidence, request)),
+    }
+    objections.extend(check_conflicting_peers(evidence, &peers.conflicting));
+    objections.extend(check_peers_apart(&peers.apart));
+    objections.extend(check_included_peers(&peers.included));
+    objections.extend(check_unreachable_members(evidence, request));
+    objections.extend(check_absent_members(evidence, request));
+    objections
 }
 
-/// Blocks a new cluster while the old one works or can work again.
-fn find_better_repair(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
+/// Rule 1.
+fn check_better_repair(
+    evidence: &RepairEvidence,
+    request: &ClusterRequest<'_>,
+    peers: &PeerGroups<'_>,
+) -> Option<Objection> {
     let mut choice = choose_repair(evidence);
-    let running = running_peers(evidence);
-    // A member with a quorum needs no repair.
-    // But the restore would find the missing disk when it has stopped etcd.
+    // A member with a quorum needs no repair. But the restore would find the missing disk when it has stopped
+    // etcd.
     if let Some(path) = &evidence.missing_disk {
         choice.repair = Repair::Mount(path.clone());
     }
-    let mut left_out = running.iter().filter(|p| !request.includes(p.peer) && !is_apart(p, request));
-    let quorum = join(left_out.clone().filter(|p| p.has_quorum && p.relation != ClusterRelation::Emptied));
-    let of_own_side = join(left_out.clone().filter(|p| p.relation == ClusterRelation::Same));
-    let is_unproven = left_out.all(|p| p.etcd.has_leader.is_none());
-    let mut next = advise(evidence, &choice);
-    if matches!(choice.repair, Repair::ChooseData { .. }) {
-        next = NextStep::etcdtop("choose the data to keep", "diagnose");
+    let reason = describe_better_repair(evidence, request, &choice.repair, peers)?;
+    let next = match choice.repair {
+        Repair::ChooseData { .. } => NextStep::etcdtop("choose the data to keep", "diagnose"),
+        Repair::Start if peers.has_unproven_quorum() => {
+            diagnose_on(peers.conflicting_quorum(), "find the cause")
+                .then("restart etcd there if it is hung, and stop it if its data is lost")
+        }
+        _ => advise(evidence, &choice),
+    };
+    let needs_no_new_data = matches!(
+        choice.repair,
+        Repair::Nothing | Repair::Start | Repair::Reconnect(_) | Repair::DiagnoseOthers(_)
+    );
+    if needs_no_new_data && evidence.can_start_with_own_data() {
+        return Some(Objection { kind: ObjectionKind::ClusterIsBack, reason, next });
     }
-    let reason = match &choice.repair {
-        Repair::Mount(path) => {
-            sentence!("{} is not mounted, and its disk may have the data", path.display().to_string())
-        }
-        Repair::PutBack(unused) if request.is_recovery => {
-            sentence!("the data of this member is in {}", unused.path.display().to_string())
-        }
-        Repair::Reconnect(_) if !quorum.is_empty() && is_unproven => sentence!("etcd runs on {}", &quorum),
-        Repair::Start if !quorum.is_empty() && is_unproven => {
-            next = diagnose_on(&quorum, "find the cause")
-                .then("restart etcd there if it is hung, and stop it if its data is lost");
-            sentence!("etcd runs on {} and may have a quorum, but does not respond to this host", &quorum)
-        }
-        _ if !quorum.is_empty() && request.is_recovery => {
-            sentence!("the cluster has a quorum on {}", &quorum)
-        }
-        _ if !quorum.is_empty() => {
-            sentence!("the cluster has a quorum on {}, which --initial-cluster does not list", &quorum)
-        }
-        Repair::Nothing if request.is_recovery && evidence.peers.iter().any(|peer| peer.is_listed) => {
-            "the cluster has a quorum".into()
-        }
-        Repair::Disable if request.is_recovery => "this member was removed from its cluster".into(),
-        Repair::Reconnect(_) if !of_own_side.is_empty() => sentence!("etcd runs on {}", &of_own_side),
+    Some(Objection::block(reason, next))
+}
+
+/// Returns `None` if `repair` is no reason against the request.
+fn describe_better_repair(
+    evidence: &RepairEvidence,
+    request: &ClusterRequest<'_>,
+    repair: &Repair,
+    peers: &PeerGroups<'_>,
+) -> Option<Sentence> {
+    if let Repair::Mount(path) = repair {
+        return Some(sentence!(
+            "{} is not mounted, and its disk may have the data",
+            path.display().to_string()
+        ));
+    }
+    if request.is_recovery
+        && let Repair::PutBack(unused) = repair
+    {
+        return Some(sentence!("the data of this member is in {}", unused.path.display().to_string()));
+    }
+    if let Some(reason) = describe_conflicting_quorum(request, repair, peers) {
+        return Some(reason);
+    }
+    let has_peers = evidence.peers.iter().any(|peer| peer.is_listed);
+    if request.is_recovery && *repair == Repair::Nothing && has_peers {
+        return Some("the cluster has a quorum".into());
+    }
+    if request.is_recovery && *repair == Repair::Disable {
+        return Some("this member was removed from its cluster".into());
+    }
+
+    let running = sorted_names(peers.conflicting.iter().filter(|p| p.is_in_same_cluster()));
+    if running.is_empty() {
+        return None;
+    }
+    match repair {
+        Repair::Reconnect(_) => Some(sentence!("etcd runs on {}", &running)),
         Repair::Start
         | Repair::FindDataOrStart
         | Repair::RebuildDb
         | Repair::RevertDb(_)
-        | Repair::DiagnoseOthers(_)
-            if !of_own_side.is_empty() =>
-        {
-            sentence!("etcd runs on {}, so the quorum can return without a loss", &of_own_side)
+        | Repair::DiagnoseOthers(_) => {
+            Some(sentence!("etcd runs on {}, so the quorum can return without a loss", &running))
         }
-        _ => return None,
-    };
-    let can_return = evidence.own.data.may_start()
-        && !evidence.has_lost_data()
-        && matches!(
-            choice.repair,
-            Repair::Nothing | Repair::Start | Repair::Reconnect(_) | Repair::DiagnoseOthers(_)
-        );
-    let kind = if can_return { ObjectionKind::ClusterIsBack } else { ObjectionKind::Block };
-    Some(Objection { kind, reason, next })
+        _ => None,
+    }
 }
 
-/// Blocks the command of one member on the host of another. Two hosts would then be the same member.
+fn describe_conflicting_quorum(
+    request: &ClusterRequest<'_>,
+    repair: &Repair,
+    peers: &PeerGroups<'_>,
+) -> Option<Sentence> {
+    let names = peers.conflicting_quorum();
+    if names.is_empty() {
+        return None;
+    }
+    if peers.has_unproven_quorum() && matches!(repair, Repair::Reconnect(_)) {
+        return Some(sentence!("etcd runs on {}", &names));
+    }
+    if peers.has_unproven_quorum() && *repair == Repair::Start {
+        return Some(sentence!(
+            "etcd runs on {} and may have a quorum, but does not respond to this host",
+            &names
+        ));
+    }
+    if request.is_recovery {
+        return Some(sentence!("the cluster has a quorum on {}", &names));
+    }
+    Some(sentence!("the cluster has a quorum on {}, which --initial-cluster does not list", &names))
+}
+
+/// Rule 2. Two hosts would become the same member.
 fn check_host(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
-    let own = &evidence.own;
+    if !is_for_other_host(evidence, request) {
+        return None;
+    }
     let name = request.name;
-    let is_other = match request.member_at(&own.peer_urls) {
-        // The members may have changed their addresses.
-        _ if own.name.raw() == name => false,
-        Some(member) => member != name,
-        None if own.name.is_empty() || own.role == OwnRole::Removed => false,
-        None => {
-            evidence.peers.iter().any(|peer| request.member_at(&peer.record.peer_urls) == Some(name))
-                || request.has_name(&own.name)
-        }
-    };
-    is_other.then(|| {
-        Objection::block(
-            format!("this host is {}, and the command is for {name}", own.name),
-            NextStep::from(format!("run it on the host of {name}"))
-                .then("if this host takes its place, first change the settings of etcd"),
-        )
-    })
+    Some(Objection::block(
+        format!("this host is {}, and the command is for {name}", evidence.own.name),
+        NextStep::from(format!("run it on the host of {name}"))
+            .then("if this host takes its place, first change the settings of etcd"),
+    ))
 }
 
-/// A recovery reads only the db.
+fn is_for_other_host(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> bool {
+    let own = &evidence.own;
+    // The name counts first, because the members may have changed their addresses.
+    if own.name.raw() == request.name {
+        return false;
+    }
+    if let Some(member) = request.member_at(&own.peer_urls) {
+        return member != request.name;
+    }
+    if own.name.is_empty() || own.role == OwnRole::Removed {
+        return false;
+    }
+    let has_url_of_peer =
+        evidence.peers.iter().any(|peer| request.member_at(&peer.record.peer_urls) == Some(request.name));
+    has_url_of_peer || request.has_name(&own.name)
+}
+
+/// Rule 3. A recovery reads only the db.
 fn check_wal(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
     let entries = evidence.own.unapplied_entries;
     if !request.is_recovery || entries == 0 || !matches!(evidence.own.data, OwnData::Good(_)) {
         return None;
     }
-    let reason = format!("the WAL has {entries} committed entries that the db lacks");
     Some(Objection::warn(
-        reason,
+        format!("the WAL has {entries} committed entries that the db lacks"),
         "if etcd can start, let it run for a minute: it applies the writes among them",
     ))
 }
 
-/// A recovery takes the newest data. A restore can go back on purpose.
-fn check_source(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
-    let file = evidence.best_current_copy().cloned().map(RepairSource::File);
-    let running = running_peers(evidence);
-    let members =
-        running.iter().filter(|p| p.relation == ClusterRelation::Same).filter_map(RepairSource::from_peer);
-    let source = members.chain(file).max_by_key(RepairSource::revision)?;
-    let newer = source.revision().filter(|newer| request.is_recovery && *newer > request.revision)?;
-    let (place, first) = match &source {
+/// Rule 4. A recovery takes the newest data. A restore can go back on purpose.
+fn check_recovery_source(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
+    if !request.is_recovery {
+        return None;
+    }
+    let source = newest_peer_or_file(evidence)?;
+    let revision = source.revision()?;
+    if revision <= request.revision {
+        return None;
+    }
+    let mut next = advise_new_cluster(evidence, &source);
+    let place = match &source {
         RepairSource::File(copy) => {
-            (quoted_path(&copy.path), "if that file is wrong, move it away and try again".into())
+            next = next.after("if that file is wrong, move it away and try again");
+            quoted_path(&copy.path)
         }
-        RepairSource::Member(name, _) => (name.to_string(), NextStep::default()),
-        _ => return None,
+        RepairSource::Member(name, _) => name.to_string(),
+        RepairSource::OwnDb(_) | RepairSource::Unknown => return None,
     };
-    let [newer, own] = [newer, request.revision].map(format_revision);
-    let reason = format!("{place} has revision {newer}, and the chosen data has only {own}");
-    Some(Objection::block(reason, first.then(advise_new_cluster(evidence, &source))))
+    let newer = format_revision(revision);
+    let chosen = format_revision(request.revision);
+    Some(Objection::block(
+        format!("{place} has revision {newer}, and the chosen data has only {chosen}"),
+        next,
+    ))
 }
 
-/// The warning keeps `--yes` from passing over a copy that is newer, or may be.
+fn newest_peer_or_file(evidence: &RepairEvidence) -> Option<RepairSource> {
+    let running = running_peers(evidence);
+    let peers = running.iter().filter(|p| p.is_in_same_cluster()).filter_map(RepairSource::from_peer);
+    let file = evidence.best_current_copy().cloned().map(RepairSource::File);
+    peers.chain(file).max_by_key(RepairSource::revision)
+}
+
+/// Rule 5. The warning keeps `--yes` from passing over a copy that is newer, or may be.
 fn check_newer_copies(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
-    let own = &evidence.own;
-    let reason = if let Some(newer) = describe_newer(evidence, Some(request.revision)) {
-        format!("{newer}, and the chosen data has only {}", format_revision(request.revision))
-    } else if let Some(copy) = evidence.unread_copies.iter().find(|copy| !copy.is_unpacked) {
-        format!("{} may be newer", quoted_path(&copy.path))
-    } else if !request.is_recovery
-        && (own.data.revision().is_none() || own.unapplied_entries > 0 || evidence.has_lost_data())
-    {
-        "the former data of this member may be newer".into()
-    } else {
-        return None;
-    };
+    let reason = describe_newer_copy(evidence, request)?;
     Some(Objection::warn(reason, "first check mounts, members and backups, unless you go back on purpose"))
 }
 
-fn check_running(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Vec<Objection> {
-    let running = running_peers(evidence);
-    let (included, left_out): (Vec<&RunningPeer<'_>>, Vec<&RunningPeer<'_>>) =
-        running.iter().partition(|p| request.includes(p.peer));
-    let (apart, in_the_way): (Vec<_>, Vec<&RunningPeer<'_>>) =
-        left_out.into_iter().partition(|p| is_apart(p, request));
-    let mut objections = Vec::new();
-    if !in_the_way.is_empty() {
-        // A member that does not report its leader can have a quorum with a host that is cut off from this
-        // one.
-        let is_known = in_the_way.iter().all(|p| p.etcd.has_leader.is_some());
-        let next = if is_known { "stop it" } else { "stop it, unless etcdtop diagnose finds a quorum" };
-        let next =
-            stop_silent_members(evidence).then(NextStep::from(next).on(join(in_the_way.iter().copied())));
-        let reason = sentence!("etcd still runs on {}, outside the new cluster", join(in_the_way));
-        objections.push(Objection::block(reason, next));
+fn describe_newer_copy(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<String> {
+    if let Some(newer) = describe_newer(evidence, Some(request.revision)) {
+        return Some(format!("{newer}, and the chosen data has only {}", format_revision(request.revision)));
     }
-    if !apart.is_empty() {
-        let reason = sentence!("another cluster runs on {}, so two clusters will accept writes", join(apart));
-        objections.push(Objection::warn_of_quorum(reason, "check which one the clients use"));
+    if let Some(copy) = evidence.unread_copies.iter().find(|copy| !copy.is_unpacked) {
+        return Some(format!("{} may be newer", quoted_path(&copy.path)));
     }
-    let working = join(included.into_iter().filter(|p| p.has_quorum && is_in_old_cluster(p)));
-    if !working.is_empty() {
-        let reason = sentence!("the cluster has a quorum on {}, and its later writes will be lost", &working);
-        objections
-            .push(Objection::warn_of_quorum(reason, "if only this member is broken, replace it instead"));
+    let own = &evidence.own;
+    let is_last_revision_unknown =
+        own.data.revision().is_none() || own.unapplied_entries > 0 || evidence.has_lost_data();
+    if !request.is_recovery && is_last_revision_unknown {
+        return Some("the former data of this member may be newer".into());
     }
-    objections
+    None
+}
+
+/// Rule 6.
+fn check_conflicting_peers(evidence: &RepairEvidence, peers: &[RunningPeer<'_>]) -> Option<Objection> {
+    if peers.is_empty() {
+        return None;
+    }
+    // A peer that does not report its leader can have a quorum with a host that is cut off from this one.
+    let may_have_quorum = peers.iter().any(|p| p.etcd.has_leader.is_none());
+    let stop = if may_have_quorum { "stop it, unless etcdtop diagnose finds a quorum" } else { "stop it" };
+    let names = sorted_names(peers);
+    Some(Objection::block(
+        sentence!("etcd still runs on {}, outside the new cluster", &names),
+        stop_silent_members(evidence).then(NextStep::from(stop).on(names)),
+    ))
+}
+
+/// Rule 7.
+fn check_peers_apart(peers: &[RunningPeer<'_>]) -> Option<Objection> {
+    if peers.is_empty() {
+        return None;
+    }
+    let reason =
+        sentence!("another cluster runs on {}, so two clusters will accept writes", sorted_names(peers));
+    Some(Objection::warn_of_quorum(reason, "check which one the clients use"))
+}
+
+/// Rule 8.
+fn check_included_peers(peers: &[RunningPeer<'_>]) -> Option<Objection> {
+    let names = sorted_names(peers.iter().filter(|p| p.has_quorum && is_in_old_cluster(p)));
+    if names.is_empty() {
+        return None;
+    }
+    let reason = sentence!("the cluster has a quorum on {}, and its later writes will be lost", &names);
+    Some(Objection::warn_of_quorum(reason, "if only this member is broken, replace it instead"))
 }
 
 fn is_in_old_cluster(p: &RunningPeer<'_>) -> bool {
-    // Members that are already restored list this host without its client URLs.
-    let has_joined = p.entry.is_none_or(|entry| !entry.client_urls.is_empty());
-    p.relation == ClusterRelation::Diverged || p.relation == ClusterRelation::Same && has_joined
+    match p.relation {
+        ClusterRelation::Diverged => true,
+        // A peer that is already restored lists this host as a member that has not joined.
+        ClusterRelation::Same => p.own_entry.is_none_or(has_joined),
+        ClusterRelation::Other | ClusterRelation::Emptied => false,
+    }
 }
 
-fn check_left_out(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Vec<Objection> {
-    let left_out = started_members(evidence)
-        .filter(|peer| !request.includes(peer) && !request.has_name(&peer.record.name))
-        .collect_vec();
-    let mut objections = Vec::new();
-    let unreachable = labels(left_out.iter().copied().filter(|peer| peer.state == PeerState::Unreachable));
-    if !unreachable.is_empty() {
-        let reason = sentence!("{} may still accept writes", &unreachable);
-        objections.push(Objection::warn(reason, "first look from another host"));
+/// Rule 9.
+fn check_unreachable_members(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
+    let left_out = left_out_members(evidence, request);
+    let names = labels(left_out.into_iter().filter(|peer| peer.state == PeerState::Unreachable));
+    if names.is_empty() {
+        return None;
     }
-    let former = request
+    Some(Objection::warn(sentence!("{} may still accept writes", &names), "first look from another host"))
+}
+
+/// Rule 10.
+fn check_absent_members(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
+    let left_out = left_out_members(evidence, request);
+    let down = left_out.into_iter().filter(|peer| peer.running().is_none()).map(Peer::label);
+    let only_in_file = request
         .former_names
         .iter()
         .filter(|name| !name.is_empty() && !request.has_name(name) && **name != evidence.own.name);
-    let stopped = left_out.iter().copied().filter(|peer| peer.running().is_none()).map(Peer::label);
-    let names = Sentence::from_names(stopped.chain(former).sorted().dedup());
-    if !names.is_empty() {
-        let next = "first look for newer data there, and keep etcd stopped";
-        objections.push(Objection::warn(sentence!("not in the new cluster: {}", &names), next));
+    let names = Sentence::from_names(down.chain(only_in_file).sorted().dedup());
+    if names.is_empty() {
+        return None;
     }
-    objections
+    Some(Objection::warn(
+        sentence!("not in the new cluster: {}", &names),
+        "first look for newer data there, and keep etcd stopped",
+    ))
+}
+
+fn left_out_members<'a>(evidence: &'a RepairEvidence, request: &ClusterRequest<'_>) -> Vec<&'a Peer> {
+    let members = started_members(evidence);
+    members.filter(|peer| !request.includes(peer) && !request.has_name(&peer.record.name)).collect()
 }

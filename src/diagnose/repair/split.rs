@@ -1,4 +1,17 @@
-//! Members that run in different clusters, as the polls and the log show them.
+//! The steps for members that run in different clusters, as the polls and the log show them.
+//!
+//! Without the files of a host, etcdtop cannot tell which cluster has the right data.
+//! So the operator checks the data before a step stops a member that may have writes.
+//!
+//! 1. A log shows an etcd that the cluster does not know: stop nothing. Find it, and compare both clusters.
+//! 2. A member runs alone, with far less data than the polled cluster: save its writes, if it has any.
+//!    Then stop it, and replace it when the others have a quorum.
+//! 3. The polled member is alone, and had peers and far more data: if they still have that data, replace it.
+//! 4. Old members run after a restore of this host: stop them at once.
+//!    The operator has already chosen the data.
+//!
+//! Example: m3 runs alone at revision 40, and m1 and m2 have a quorum at revision 900.
+//! The steps save a snapshot of m3, check the keys of the others, stop m3, and replace it (2).
 
 use super::copies::diagnose_on;
 use super::members::{list_members, replace_step, stop_etcd_step};
@@ -46,7 +59,9 @@ fn peer_port(m: &MemberView) -> Option<u16> {
 pub fn advise_on_emptied_member(evidence: &ClusterEvidence, m: &MemberView, host: &str) -> NextStep {
     let mut next = NextStep::default();
     let mut loss = String::new();
-    if let Some(other) = m.separate.filter(|other| other.revision > Revision(1)) {
+    if let Some(other) = m.separate
+        && other.revision > Revision(1)
+    {
         // A restore of an old snapshot has a low revision too.
         next = NextStep::shell(sentence!("save a snapshot of {}", m), "etcdtop snapshot save")
             .on(host)

@@ -1,5 +1,21 @@
 //! Finds the copies of a member's data on this host, and decides which have the history of its cluster.
 //! It only reads.
+//!
+//! 1. A snapshot is *current* if it has the ids of the cluster, and nothing shows another history.
+//!    These show one:
+//!    - Its writes differ from those in the db of this host.
+//!    - It is older than the last run of etcdtop, and has a higher revision than that run has seen.
+//!    - It was saved after a change of the cluster that the user has not accepted.
+//! 2. A snapshot that is not current is still a copy if it lists the peer URL of this host.
+//!    Otherwise it is ignored.
+//! 3. A db that a restore has moved aside is a copy, and is never current.
+//! 4. Another db is a copy if it lists the peer URL of this host.
+//!    It is current by the ids and the history, too.
+//! 5. A copy without writes is ignored. A file with an unknown revision is *unread*, and may be the newest.
+//!
+//! Example: the cluster was restored on Tuesday, and has got a new id.
+//! The snapshot of Wednesday is current (1).
+//! That of Monday is a copy, but is not current (2). A `.tar.gz` in the same directory is unread (5).
 
 use std::cmp::Reverse;
 use std::os::unix::fs::MetadataExt;
@@ -17,8 +33,9 @@ use crate::model::{Bytes, ClusterId, Revision, UntrustedText};
 use crate::os::files::with_suffix;
 use crate::os::{Directory, mounts};
 use crate::snapshot::{
-    HistoryComparison, SavedSnapshot, Snapshot, check_directory, compare_history, is_compressed,
-    is_in_memory, list, newest_revision, read_wal_ids, regular_files, stored_members, unpacked_size,
+    HistoryComparison, SavedSnapshot, Snapshot, SnapshotMetadata, check_directory, compare_history,
+    is_compressed, is_in_memory, list, newest_revision, read_wal_ids, regular_files, stored_members,
+    unpacked_size,
 };
 
 /// Unpacking this many bytes takes a few seconds.
@@ -44,6 +61,54 @@ pub(super) struct FoundCopies {
     pub(super) unread: Vec<UnreadCopy>,
 }
 
+/// The contents of all snapshot directories.
+#[derive(Default)]
+struct DirectoryContents {
+    /// The newest is first.
+    snapshots: Vec<SavedSnapshot>,
+    /// Archives, and directories that cannot be listed.
+    unread_paths: Vec<PathBuf>,
+    hung_directories: Vec<UnreadCopy>,
+}
+
+/// The facts about a snapshot that come from its metadata file, or else from its contents.
+struct SnapshotFacts {
+    revision: Revision,
+    kind: CopyKind,
+    has_same_id: bool,
+    has_own_peer_url: bool,
+}
+
+fn list_directories(directories: &[PathBuf], reader: &mut DataReader) -> DirectoryContents {
+    let mut contents = DirectoryContents::default();
+    for directory in directories.iter().unique_by(|path| resolve_unless_hung(path)) {
+        if let Err(hung) = mounts::check(directory) {
+            contents.hung_directories.push(UnreadCopy {
+                path: directory.clone(),
+                written_at: None,
+                reason: printable(&hung.to_string()).into_owned(),
+                unpack_command: None,
+                is_unpacked: false,
+            });
+            continue;
+        }
+        let files = Directory::open(directory).and_then(|opened| regular_files(&opened));
+        let (Ok(listing), Ok(files)) = (list(directory), files) else {
+            contents.unread_paths.push(directory.clone());
+            continue;
+        };
+        for (path, _) in files {
+            let is_snapshot = listing.snapshots.iter().any(|snapshot| snapshot.path == path);
+            if !is_snapshot && reader.read_archive(&path).is_some() {
+                contents.unread_paths.push(path);
+            }
+        }
+        contents.snapshots.extend(listing.snapshots);
+    }
+    contents.snapshots.sort_by_key(|snapshot| Reverse(snapshot.taken_at));
+    contents
+}
+
 impl ClusterIdentity<'_> {
     /// `replaced` are the db files that restores have moved aside, and `unused` are other db files.
     pub(super) fn find_copies(
@@ -53,54 +118,31 @@ impl ClusterIdentity<'_> {
         unused: &[PathBuf],
         reader: &mut DataReader,
     ) -> FoundCopies {
+        let mut listing = list_directories(snapshot_directories, reader);
         let mut found = FoundCopies::default();
-        let (mut saved, mut unread) = (Vec::new(), Vec::new());
-        for directory in snapshot_directories.iter().unique_by(|path| resolve_unless_hung(path)) {
-            if let Err(hung) = mounts::check(directory) {
-                found.unread.push(UnreadCopy {
-                    path: directory.clone(),
-                    written_at: None,
-                    reason: printable(&hung.to_string()).into_owned(),
-                    unpack_command: None,
-                    is_unpacked: false,
-                });
-                continue;
-            }
-            let files = Directory::open(directory).and_then(|opened| regular_files(&opened));
-            let (Ok(listing), Ok(files)) = (list(directory), files) else {
-                unread.push(directory.clone());
+        let mut unpack_budget = self.max_unpacked_size;
+        for snapshot in &listing.snapshots {
+            let Some(facts) = self.read_facts(snapshot, &mut unpack_budget, reader) else {
+                listing.unread_paths.push(snapshot.path.clone());
                 continue;
             };
-            for (path, _) in files {
-                if listing.snapshots.iter().all(|s| s.path != path) && reader.read_archive(&path).is_some() {
-                    unread.push(path);
-                }
+            let Some(copy) = self.snapshot_copy(snapshot, &facts) else { continue };
+            if snapshot.is_damaged {
+                found.damaged.push(copy);
+            } else {
+                found.usable.push(copy);
             }
-            saved.extend(listing.snapshots);
-        }
-        saved.sort_by_key(|snapshot| Reverse(snapshot.taken_at));
-        let mut unpacked = 0_u64;
-        for snapshot in &saved {
-            let mut contents = None;
-            if snapshot.metadata.is_none() {
-                let size = unpacked_size(&snapshot.path).unwrap_or_default().0;
-                if size <= self.max_unpacked_size - unpacked {
-                    unpacked += size;
-                    contents = reader.read_contents(&snapshot.path);
-                }
-                if contents.is_none() {
-                    unread.push(snapshot.path.clone());
-                }
-            }
-            let list = if snapshot.is_damaged { &mut found.damaged } else { &mut found.usable };
-            list.extend(self.snapshot_copy(snapshot, contents));
         }
         found.usable.extend(replaced.iter().filter_map(|db| read_old_data(db)));
         found.usable.extend(unused.iter().filter_map(|db| self.database_copy(db)));
+        // An etcd without writes has revision 1.
         found.usable.retain(|copy| copy.revision.0 > 1);
-        let doubtful = saved.iter().filter(|s| !self.is_accepted(s)).map(|s| &s.path).collect_vec();
-        found.usable.sort_by_key(|copy| (doubtful.contains(&&copy.path), Reverse(copy.written_at)));
-        found.unread.extend(unread.into_iter().map(|path| unread_copy(path, reader)));
+        let not_accepted =
+            listing.snapshots.iter().filter(|s| !self.is_accepted(s)).map(|s| &s.path).collect_vec();
+        found.usable.sort_by_key(|copy| (not_accepted.contains(&&copy.path), Reverse(copy.written_at)));
+
+        found.unread = listing.hung_directories;
+        found.unread.extend(listing.unread_paths.into_iter().map(|path| unread_copy(path, reader)));
         found.unread.sort_by_key(|copy| Reverse(copy.written_at));
         found
     }
@@ -110,86 +152,134 @@ impl ClusterIdentity<'_> {
         !saved.is_after_change() || self.remembered.is_some_and(|r| r.at > saved.taken_at)
     }
 
-    /// Returns `None` for a db whose cluster never had this host.
+    /// Rule 4. Returns `None` for a db whose cluster never had this host.
     fn database_copy(&self, file: &Path) -> Option<DataCopy> {
         let copy = read_old_data(file)?;
         let member = file.parent()?.parent()?;
         let db = Snapshot::open(&copy.path).ok()?;
         let members = stored_members(&db).ok()?;
         let own = members.iter().find(|m| m.has_peer_url(&self.own.peer_urls))?;
-        // With `--wal-dir`, the directory has no cluster id.
-        let has_id = match (read_wal_ids(&member.join("wal")), self.remembered) {
-            (Some((id, _)), _) => Some(id) == self.cluster_id,
-            (None, Some(cluster)) => cluster.members.iter().any(|(id, _)| *id == own.id),
-            (None, None) => Some(own.id) == self.own.id,
+        let has_same_id = match read_wal_ids(&member.join("wal")) {
+            Some((cluster_id, _)) => Some(cluster_id) == self.cluster_id,
+            // With `--wal-dir`, the directory has no cluster id. The member id counts instead.
+            None => match self.remembered {
+                Some(cluster) => cluster.members.iter().any(|(id, _)| *id == own.id),
+                None => Some(own.id) == self.own.id,
+            },
         };
-        let is_current = has_id && self.has_same_history(Some(&db), copy.revision, copy.written_at);
-        Some(DataCopy { is_current, has_same_id: has_id, ..copy })
+        let is_current = has_same_id && self.has_same_history(Some(&db), copy.revision, copy.written_at);
+        Some(DataCopy { is_current, has_same_id, ..copy })
     }
 
-    /// Two clusters can have the same ids.
+    /// Two clusters can have the same ids. Returns `true` if nothing shows another history.
     fn has_same_history(&self, file: Option<&Snapshot>, revision: Revision, written_at: Timestamp) -> bool {
-        let comparison = self.db.zip(file).and_then(|(db, file)| compare_history(db, file).ok());
-        let is_of_earlier_history =
-            self.remembered.is_some_and(|r| written_at < r.at && revision > r.revision);
-        !is_of_earlier_history && !matches!(comparison, Some(HistoryComparison::DiffersAt(_)))
+        if let Some(last_run) = self.remembered
+            && written_at < last_run.at
+            && revision > last_run.revision
+        {
+            return false;
+        }
+        let Some(db) = self.db else { return true };
+        let Some(file) = file else { return true };
+        !matches!(compare_history(db, file), Ok(HistoryComparison::DiffersAt(_)))
     }
 
-    /// Returns `None` for a snapshot whose cluster never had this host.
-    /// A file without metadata needs `contents`.
-    fn snapshot_copy(&self, saved: &SavedSnapshot, contents: Option<FileContents>) -> Option<DataCopy> {
-        // Unpacking takes as long as reading the whole file.
-        let file = if is_compressed(&saved.path) { None } else { Snapshot::open(&saved.path).ok() };
+    /// Returns `None` for a file without metadata that cannot be read, or is too large for `unpack_budget`.
+    fn read_facts(
+        &self,
+        saved: &SavedSnapshot,
+        unpack_budget: &mut u64,
+        reader: &mut DataReader,
+    ) -> Option<SnapshotFacts> {
+        if let Some(metadata) = &saved.metadata {
+            return Some(self.facts_from_metadata(metadata));
+        }
+        let size = unpacked_size(&saved.path).unwrap_or_default().0;
+        if size > *unpack_budget {
+            return None;
+        }
+        *unpack_budget -= size;
+        let contents = reader.read_contents(&saved.path)?;
+        Some(self.facts_from_contents(&contents))
+    }
+
+    fn facts_from_metadata(&self, metadata: &SnapshotMetadata) -> SnapshotFacts {
         let own_urls = self.own.peer_urls.iter().map(UntrustedText::raw).collect_vec();
-        let (revision, has_same_id, has_url, kind) = if let Some(metadata) = &saved.metadata {
-            let own = metadata
-                .members
-                .iter()
-                .find(|m| m.peer_urls.iter().any(|url| own_urls.contains(&url.as_str())));
-            let is_only = metadata.members.len() == 1 && own.is_some_and(|m| m.name == self.own.name.raw());
-            let kind = if is_only { CopyKind::SnapshotOfOwnMember } else { CopyKind::Snapshot };
-            let has_id = self.cluster_id.is_some() && metadata.cluster_id == self.cluster_id;
-            (metadata.revision, has_id, own.is_some(), kind)
-        } else {
-            let FileContents { revision, members, has_trailer } = contents?;
-            let remembered = self.remembered.iter().flat_map(|cluster| &cluster.members);
-            let ids = remembered.map(|(id, _)| *id).chain(self.own.id).collect_vec();
-            let has_id = members.iter().any(|m| ids.contains(&m.id));
-            let has_url = members.iter().any(|m| m.has_peer_url(&self.own.peer_urls));
-            let kind = if has_trailer { CopyKind::Snapshot } else { CopyKind::OldData };
-            (revision, has_id, has_url, kind)
-        };
-        // The job of another tool also saves the cluster that has started empty, which has the same ids.
-        let is_after_loss = saved.metadata.is_none()
-            && self.changed_at.is_some_and(|at| at < saved.taken_at)
-            && Some(revision) <= self.own.data.revision();
-        let is_current = has_same_id
-            && !is_after_loss
-            && self.is_accepted(saved)
-            && self.has_same_history(file.as_ref(), revision, saved.taken_at);
-        (is_current || has_url).then(|| DataCopy {
+        let own =
+            metadata.members.iter().find(|m| m.peer_urls.iter().any(|url| own_urls.contains(&url.as_str())));
+        let is_only_member =
+            metadata.members.len() == 1 && own.is_some_and(|m| m.name == self.own.name.raw());
+        SnapshotFacts {
+            revision: metadata.revision,
+            kind: if is_only_member { CopyKind::SnapshotOfOwnMember } else { CopyKind::Snapshot },
+            has_same_id: self.cluster_id.is_some() && metadata.cluster_id == self.cluster_id,
+            has_own_peer_url: own.is_some(),
+        }
+    }
+
+    /// A db has no cluster id, so the ids of its members count instead.
+    fn facts_from_contents(&self, contents: &FileContents) -> SnapshotFacts {
+        let remembered = self.remembered.iter().flat_map(|cluster| &cluster.members);
+        let known_ids = remembered.map(|(id, _)| *id).chain(self.own.id).collect_vec();
+        SnapshotFacts {
+            revision: contents.revision,
+            kind: if contents.has_trailer { CopyKind::Snapshot } else { CopyKind::OldData },
+            has_same_id: contents.members.iter().any(|m| known_ids.contains(&m.id)),
+            has_own_peer_url: contents.members.iter().any(|m| m.has_peer_url(&self.own.peer_urls)),
+        }
+    }
+
+    /// Rule 2. Returns `None` for a snapshot whose cluster never had this host.
+    fn snapshot_copy(&self, saved: &SavedSnapshot, facts: &SnapshotFacts) -> Option<DataCopy> {
+        let is_current = self.is_current(saved, facts);
+        if !is_current && !facts.has_own_peer_url {
+            return None;
+        }
+        Some(DataCopy {
             path: saved.path.clone(),
             written_at: saved.taken_at,
-            revision,
-            kind,
+            revision: facts.revision,
+            kind: facts.kind,
             is_current,
-            has_same_id,
+            has_same_id: facts.has_same_id,
             has_metadata: saved.metadata.is_some(),
             is_verified: saved.warning().is_none(),
             is_held: saved.is_held(),
             keys_without_lease: saved.keys_without_lease(),
         })
     }
+
+    /// Rule 1.
+    fn is_current(&self, saved: &SavedSnapshot, facts: &SnapshotFacts) -> bool {
+        if !facts.has_same_id || !self.is_accepted(saved) {
+            return false;
+        }
+        // The job of another tool also saves the cluster that has started empty, which has the same ids.
+        let is_after_loss = saved.metadata.is_none()
+            && self.changed_at.is_some_and(|at| at < saved.taken_at)
+            && Some(facts.revision) <= self.own.data.revision();
+        if is_after_loss {
+            return false;
+        }
+        // Unpacking takes as long as reading the whole file.
+        let file = if is_compressed(&saved.path) { None } else { Snapshot::open(&saved.path).ok() };
+        self.has_same_history(file.as_ref(), facts.revision, saved.taken_at)
+    }
 }
 
 fn unread_copy(path: PathBuf, reader: &mut DataReader) -> UnreadCopy {
     let written_at = modified_at(&path);
     let is_unpacked = written_at.is_some() && modified_at(&with_suffix(&path, ".db")) == written_at;
-    let (reason, unpack_command) = match reader.read_archive(&path) {
-        _ if is_unpacked => ("its first snapshot is unpacked".into(), None),
-        Some(archive) => (archive.description, archive.unpack_command),
-        None if written_at.is_some() => ("not readable".into(), None),
-        None => ("missing, or not mounted".into(), None),
+    let mut unpack_command = None;
+    let reason = if is_unpacked {
+        "its first snapshot is unpacked".into()
+    } else if let Some(archive) = reader.read_archive(&path) {
+        unpack_command = archive.unpack_command;
+        archive.description
+    } else if written_at.is_some() {
+        "not readable".into()
+    } else {
+        "missing, or not mounted".into()
     };
     UnreadCopy { path, written_at, reason, unpack_command, is_unpacked }
 }
@@ -198,11 +288,14 @@ fn unread_copy(path: PathBuf, reader: &mut DataReader) -> UnreadCopy {
 pub(super) fn directory_with_space(sources: &[&Path], candidates: &[PathBuf]) -> Option<PathBuf> {
     let files = sources.iter().flat_map(|path| entries(path)).filter_map(|file| file.metadata().ok());
     let size = Bytes(files.map(|stat| stat.len()).fold(0, u64::saturating_add));
-    let found = candidates.iter().filter(|path| mounts::is_responding(path)).find(|path| {
-        let space = check_directory(path).and_then(|space| space.check(path, size, "the copy"));
-        path.is_dir() && space.is_ok() && !is_in_memory(path)
-    });
-    found.cloned()
+    candidates.iter().find(|path| has_space_on_disk(path, size)).cloned()
+}
+
+fn has_space_on_disk(directory: &Path, size: Bytes) -> bool {
+    if !mounts::is_responding(directory) || !directory.is_dir() || is_in_memory(directory) {
+        return false;
+    }
+    check_directory(directory).and_then(|space| space.check(directory, size, "the copy")).is_ok()
 }
 
 /// Returns the db of each copy that this user has made before a start.
@@ -241,7 +334,8 @@ pub(super) fn remove_damaged_copies(
         let copy = &mut evidence.copies[at];
         read.push(copy.path.clone());
         match reader.read_db(&copy.path) {
-            Err(Some(_)) => evidence.damaged_copies.push(evidence.copies.remove(at)),
+            Err(Some(_damage)) => evidence.damaged_copies.push(evidence.copies.remove(at)),
+            // The file cannot be read, which does not prove damage.
             Err(None) => copy.is_verified = false,
             Ok(db) => {
                 copy.is_verified = true;
@@ -257,11 +351,10 @@ fn next_copy_to_verify(
     own_revision: Option<Revision>,
     read: &[PathBuf],
 ) -> Option<usize> {
-    let mut offered = evidence.restore_candidates();
     let has_newer_file = evidence.best_current_copy().map(|copy| copy.revision) > own_revision;
-    if own_revision.is_some() && !has_newer_file {
-        offered = evidence.alternatives_to_own_db();
-    }
+    let is_own_db_best = own_revision.is_some() && !has_newer_file;
+    let offered =
+        if is_own_db_best { evidence.alternatives_to_own_db() } else { evidence.restore_candidates() };
     for copy in offered {
         // There can be many held files, and each hold has counted the keys.
         let is_counted = copy.is_held && Some(copy) != evidence.best_copy();

@@ -46,7 +46,10 @@ impl DataDir {
 }
 
 pub(crate) fn wal_directory(host: &HostFiles, setup: &EtcdSetup, data: &DataDir) -> PathBuf {
-    setup.path("wal-dir").map_or_else(|| data.wal(), |path| host.path(path))
+    match setup.path("wal-dir") {
+        Some(path) => host.path(path),
+        None => data.wal(),
+    }
 }
 
 /// bbolt locks the database while it is open. The lock is also visible outside a container.

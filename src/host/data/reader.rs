@@ -114,7 +114,8 @@ fn file_states(files: Vec<PathBuf>) -> FileStates {
 
 fn read_contents(file: &Path) -> Option<FileContents> {
     let db = Snapshot::open(file).ok()?;
-    let (revision, members) = (newest_revision(&db).ok()?, stored_members(&db).ok()?);
+    let revision = newest_revision(&db).ok()?;
+    let members = stored_members(&db).ok()?;
     Some(FileContents { revision, members, has_trailer: db.trailer().is_some() })
 }
 
@@ -133,7 +134,10 @@ fn verify_db(db: &Snapshot) -> Reading<DbPosition> {
     if let Some(damage) = damages.min_by_key(|damage| damage.check) {
         // An etcd without a db creates an empty one before it exits.
         let is_new = damage.check == IntegrityCheck::Buckets && report.status.revision.0 == 0;
-        return Err((!is_new).then(|| damage.to_string().into()));
+        if is_new {
+            return Err(None);
+        }
+        return Err(Some(damage.to_string().into()));
     }
     Ok(DbPosition {
         revision: report.status.revision,

@@ -1,5 +1,21 @@
 //! Reads what the files of this host say about a repair: the member, its peers, and the copies of its data.
 //! It only reads.
+//!
+//! 1. **The member** is the entry in the db that the settings describe, or else the entry with the id in the
+//!    WAL.
+//!    If these are two entries, the disk is a copy from another member.
+//!    If the db has no entry, it was removed.
+//! 2. **Its data** is good with a valid db and a valid WAL. With a valid db alone, it is `DbOnly`.
+//!    So is a copied disk, and a db whose WAL etcd has started again.
+//! 3. **The memory** of earlier runs counts unless the cluster id differs.
+//!    It also counts if the revision is now less than half, and no restore has caused that.
+//! 4. **The peers** are the members in the db. Members from the memory, from old data and from the settings
+//!    are added too, but count as listed only if the db has no member list.
+//! 5. **Unused data** is the directory with which etcd last ran, if the present data lacks its writes.
+//!
+//! Example: an earlier run has seen m1 at revision 900.
+//! Its directory `member` was renamed, and etcd has made a new one at revision 1.
+//! The memory counts (3), the origin is `EmptyStart`, and the old directory is unused data (5).
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -69,30 +85,33 @@ pub fn read_repair_evidence(
     let db = Snapshot::open(&files.data.database()).ok();
     let members = db.as_ref().and_then(|db| stored_members(db).ok()).unwrap_or_default();
     let own = read_own_member(files, db.as_ref(), &members);
-    let stamp = DirectoryStamp::read(&files.data.member());
-    let changed_data =
-        memory.changed_data.filter(|(changed, _)| Some(*changed) == stamp && !own.is_restored());
-    let remembered = memory
-        .cluster
-        .as_ref()
-        .filter(|record| is_about(record, &own, changed_data.map(|(_, revision)| revision)));
-    let remembered_members = remembered.iter().flat_map(|record| &record.members);
+    let after_change = revision_after_change(memory, files.data, &own);
+    let remembered = memory.cluster.as_ref().filter(|record| is_about_own_data(record, &own, after_change));
+
     let mut evidence = RepairEvidence {
         read_at: jiff::Timestamp::now(),
-        is_member_list_unknown: members.is_empty() && remembered.is_none(),
-        revision_after_loss: remembered.and(changed_data).map(|(_, revision)| revision),
-        remembered_revision: remembered.map(|record| record.revision),
-        remembered_names: remembered_members.map(|(_, name)| name.clone()).collect(),
-        has_cluster_changed: memory.changed_at.is_some(),
-        missing_disk: [&files.data.path, files.wal].into_iter().find_map(|path| missing_disk(host, path)),
         own,
+        is_member_list_unknown: members.is_empty() && remembered.is_none(),
+        containers: files.setup.map(|setup| setup.containers.clone()).unwrap_or_default(),
+        has_cluster_changed: memory.changed_at.is_some(),
+        missing_disk: missing_disk(host, &files.data.path).or_else(|| missing_disk(host, files.wal)),
         ..RepairEvidence::default()
     };
-    let old_data = files.data.old_databases();
-    add_peers(&mut evidence, members, files, &old_data, memory, remembered);
-    evidence.containers = files.setup.map(|setup| setup.containers.clone()).unwrap_or_default();
-    evidence.peers.sort_by_key(|peer| peer.label().clone());
+    if let Some(record) = remembered {
+        evidence.revision_after_loss = after_change;
+        evidence.remembered_revision = Some(record.revision);
+        evidence.remembered_names = record.members.iter().map(|(_, name)| name.clone()).collect();
+    }
 
+    let sources = EvidenceSources {
+        host,
+        files,
+        memory,
+        remembered,
+        old_databases: files.data.old_databases(),
+        other_directories: other_member_directories(host, files.data, memory.data_dir.as_deref()),
+    };
+    sources.add_peers(&mut evidence, members);
     evidence.first_start_ids = first_start_ids(files.setup, &evidence.peers);
 
     if is_empty_start(&evidence, files.data, memory) {
@@ -102,76 +121,168 @@ pub fn read_repair_evidence(
         evidence.own.data = evidence.own.data.rejected();
     }
 
-    // An etcd that has started empty has a history of its own.
-    let has_history = evidence.own.data.revision().is_some() && !evidence.has_lost_data();
-    let own_db =
-        if has_history && evidence.own.origin != DataOrigin::EmptyStart { db.as_ref() } else { None };
-    let identity = ClusterIdentity {
-        cluster_id: remembered.map(|record| record.cluster_id).or(evidence.own.cluster_id),
-        db: own_db,
-        own: &evidence.own,
-        remembered,
-        changed_at: memory.changed_at,
-        max_unpacked_size: if files.is_copy_needed { MAX_UNPACKED_SIZE } else { 0 },
-    };
-    let directories = other_member_directories(host, files.data, memory.data_dir.as_deref());
-    let places = [&[host.path("/var/lib"), host.path("/var/tmp")], &memory.snapshot_directories[..]].concat();
-    let databases = directories.iter().map(|member| member.join("snap/db"));
-    let databases = databases.chain(renamed_databases(files.data)).chain(private_copies(&places)).unique();
-    let found =
-        identity.find_copies(&memory.snapshot_directories, &old_data, &databases.collect_vec(), reader);
-    evidence.copies = found.usable;
-    evidence.damaged_copies = found.damaged;
-    evidence.unread_copies = found.unread;
-    evidence.own.setup.copy_directory =
-        directory_with_space(&[&files.data.member().join("snap"), files.wal], &places);
-    if files.is_copy_needed {
-        remove_damaged_copies(&mut evidence, own_db.and_then(|db| newest_revision(db).ok()), reader);
-    }
+    let own_db = if has_history_of_cluster(&evidence) { db.as_ref() } else { None };
+    sources.add_copies(&mut evidence, own_db, reader);
     if evidence.own.data.revision().is_none() {
         evidence.own.unapplied_entries = entries_after_best_copy(&evidence, files.report).unwrap_or(0);
     }
     evidence.writes = newest_writes(&evidence, own_db);
-    let last_used = directories.iter().find(|path| DirectoryStamp::read(path) == memory.member_directory);
-    evidence.unused_data = last_used
-        .filter(|path| is_missed(path, &evidence.own, files.data))
-        .and_then(|path| read_unused_data(path, files, memory, reader));
+    evidence.unused_data = sources.find_unused_data(&evidence.own, reader);
     evidence
 }
 
-/// Adds `members`, the list in the db, and then the members that only other sources know.
-fn add_peers(
-    evidence: &mut RepairEvidence,
-    members: Vec<MemberRecord>,
-    files: MemberFiles<'_>,
-    old_data: &[PathBuf],
-    memory: &RememberedState,
-    remembered: Option<&ClusterRecord>,
-) {
-    let has_list = !members.is_empty();
-    for member in members {
-        evidence.add_peer(member, true);
+/// The places that know of peers and of copies of the data.
+struct EvidenceSources<'a> {
+    host: &'a HostFiles,
+    files: MemberFiles<'a>,
+    memory: &'a RememberedState,
+    /// The cluster in `memory`, if it counts (rule 3).
+    remembered: Option<&'a ClusterRecord>,
+    /// The db files that restores have moved aside, the newest first.
+    old_databases: Vec<PathBuf>,
+    /// The `member` directories that etcd does not use.
+    other_directories: Vec<PathBuf>,
+}
+
+impl EvidenceSources<'_> {
+    /// Rule 4.
+    fn add_peers(&self, evidence: &mut RepairEvidence, members_in_db: Vec<MemberRecord>) {
+        let db_has_list = !members_in_db.is_empty();
+        for member in members_in_db {
+            evidence.add_peer(member, true);
+        }
+
+        let mut others = self.memory.members.clone();
+        if !db_has_list {
+            others.extend(raft_members(self.files.data).unwrap_or_default());
+        }
+        others.extend(self.members_before_restore().unwrap_or_default());
+        if let Some(setup) = self.files.setup {
+            others.extend(initial_members(setup));
+        }
+        for member in others {
+            // The member of this host may have had another URL.
+            if member.name == evidence.own.name {
+                continue;
+            }
+            // The memory is newer than the old data, and than `--initial-cluster`.
+            let was_member = self.remembered.is_none() || evidence.remembered_names.contains(&member.name);
+            evidence.add_peer(member, !db_has_list && was_member);
+        }
+
+        // The remembered cluster has only the ids and names of its members.
+        if let Some(record) = self.remembered
+            && record.members.len() > 1
+        {
+            for (id, name) in &record.members {
+                let is_known =
+                    *name == evidence.own.name || evidence.peers.iter().any(|peer| peer.record.name == *name);
+                if !is_known {
+                    evidence.add_peer(voter(*id, name.clone(), Vec::new()), !db_has_list);
+                }
+            }
+        }
+        evidence.peers.sort_by_key(|peer| peer.label().clone());
     }
-    let old_db = old_data.first().and_then(|path| Snapshot::open(path).ok());
-    let old_members = old_db.and_then(|db| stored_members(&db).ok()).unwrap_or_default();
-    let of_settings = files.setup.into_iter().flat_map(initial_members);
-    let of_raft = if has_list { Vec::new() } else { raft_members(files.data).unwrap_or_default() };
-    for member in memory.members.iter().cloned().chain(of_raft).chain(old_members).chain(of_settings) {
-        // The memory is newer than the old data, and than `--initial-cluster`, which only counts at the first
-        // start.
-        let was_member = remembered.is_none() || evidence.remembered_names.contains(&member.name);
-        // The member of this host may have had another URL.
-        if member.name != evidence.own.name {
-            evidence.add_peer(member, !has_list && was_member);
+
+    fn members_before_restore(&self) -> Option<Vec<MemberRecord>> {
+        let db = Snapshot::open(self.old_databases.first()?).ok()?;
+        stored_members(&db).ok()
+    }
+
+    fn add_copies(&self, evidence: &mut RepairEvidence, own_db: Option<&Snapshot>, reader: &mut DataReader) {
+        let files = self.files;
+        let snapshot_directories = &self.memory.snapshot_directories;
+        let mut places = vec![self.host.path("/var/lib"), self.host.path("/var/tmp")];
+        places.extend_from_slice(snapshot_directories);
+
+        let in_directories = self.other_directories.iter().map(|member| member.join("snap/db"));
+        let unused_databases = in_directories
+            .chain(renamed_databases(files.data))
+            .chain(private_copies(&places))
+            .unique()
+            .collect_vec();
+        let identity = ClusterIdentity {
+            cluster_id: self.remembered.map(|record| record.cluster_id).or(evidence.own.cluster_id),
+            db: own_db,
+            own: &evidence.own,
+            remembered: self.remembered,
+            changed_at: self.memory.changed_at,
+            max_unpacked_size: if files.is_copy_needed { MAX_UNPACKED_SIZE } else { 0 },
+        };
+        let found =
+            identity.find_copies(snapshot_directories, &self.old_databases, &unused_databases, reader);
+        evidence.copies = found.usable;
+        evidence.damaged_copies = found.damaged;
+        evidence.unread_copies = found.unread;
+        evidence.own.setup.copy_directory =
+            directory_with_space(&[&files.data.member().join("snap"), files.wal], &places);
+        if files.is_copy_needed {
+            let own_revision = own_db.and_then(|db| newest_revision(db).ok());
+            remove_damaged_copies(evidence, own_revision, reader);
         }
     }
-    for (id, name) in remembered.iter().flat_map(|record| record.members.iter().cloned()) {
-        let is_known =
-            name == evidence.own.name || evidence.peers.iter().any(|peer| peer.record.name == name);
-        if !is_known && remembered.is_some_and(|record| record.members.len() > 1) {
-            evidence.add_peer(voter(id, name, Vec::new()), !has_list);
+
+    /// Rule 5. Returns `None` if etcd cannot start with that directory.
+    fn find_unused_data(&self, own: &OwnMember, reader: &mut DataReader) -> Option<UnusedData> {
+        let data = self.files.data;
+        let mut directories = self.other_directories.iter();
+        let member = directories.find(|path| DirectoryStamp::read(path) == self.memory.member_directory)?;
+        if !lacks_writes_of(member, own, data) {
+            return None;
         }
+        let has_separate_wal = self.files.wal != data.wal();
+        let wal = if has_separate_wal { self.files.wal.into() } else { member.join("wal") };
+        let report = reader.read(&member.join("snap/db"), &wal);
+        let mut unused = UnusedData {
+            path: member.clone(),
+            original_path: Some(data.member()),
+            member_id: report.wal?.member_id,
+            revision: report.db?.revision,
+        };
+        if member.ends_with("member")
+            && let Some(data_dir) = member.parent()
+        {
+            if Some(data_dir) == self.memory.data_dir.as_deref() {
+                // The data has not moved: `--data-dir` has changed.
+                unused.path = data_dir.into();
+                unused.original_path = None;
+            } else if !data.path.exists() {
+                // The whole data directory has moved.
+                let can_move_back = data.path.parent().is_some_and(Path::exists);
+                unused.path = data_dir.into();
+                unused.original_path = if can_move_back { Some(data.path.clone()) } else { None };
+            }
+        }
+        Some(unused)
     }
+}
+
+/// Returns the revision with which a change of the cluster was noticed, if the same data is still in place.
+fn revision_after_change(memory: &RememberedState, data: &DataDir, own: &OwnMember) -> Option<Revision> {
+    let (stamp, revision) = memory.changed_data?;
+    if own.is_restored() || DirectoryStamp::read(&data.member()) != Some(stamp) {
+        return None;
+    }
+    Some(revision)
+}
+
+/// Rule 3: returns whether `record` is about the present data, or about data that it has replaced by accident.
+fn is_about_own_data(record: &ClusterRecord, own: &OwnMember, after_change: Option<Revision>) -> bool {
+    if own.cluster_id.is_none_or(|id| id == record.cluster_id) {
+        return true;
+    }
+    if own.is_restored() {
+        return false;
+    }
+    let Some(revision) = after_change.or(own.data.revision()) else { return true };
+    is_emptied(revision, record.revision)
+}
+
+/// An etcd that has started empty has a history of its own.
+fn has_history_of_cluster(evidence: &RepairEvidence) -> bool {
+    let has_started_empty = evidence.has_lost_data() || evidence.own.origin == DataOrigin::EmptyStart;
+    evidence.own.data.revision().is_some() && !has_started_empty
 }
 
 fn raft_members(data: &DataDir) -> Option<Vec<MemberRecord>> {
@@ -182,17 +293,22 @@ fn raft_members(data: &DataDir) -> Option<Vec<MemberRecord>> {
 /// Returns whether etcd has made the data from `--initial-cluster`, after an earlier run has seen other data.
 fn is_empty_start(evidence: &RepairEvidence, data: &DataDir, memory: &RememberedState) -> bool {
     let own = &evidence.own;
-    let Some((revision, before)) = own.data.revision().zip(evidence.remembered_revision) else {
+    if own.origin != DataOrigin::Cluster || own.role != OwnRole::Voter {
         return false;
-    };
-    let has_never_joined = own.client_urls.is_empty() && revision.0 <= 1;
-    let is_replaced = memory.changed_at.is_some()
-        && memory.member_directory.is_some_and(|old| Some(old) != DirectoryStamp::read(&data.member()))
-        && own.cluster_id.is_some_and(|id| evidence.first_start_ids.contains(&id));
-    own.origin == DataOrigin::Cluster
-        && own.role == OwnRole::Voter
-        && is_emptied(evidence.revision_after_loss.unwrap_or(revision), before)
-        && (has_never_joined || is_replaced)
+    }
+    let Some(revision) = own.data.revision() else { return false };
+    let Some(before) = evidence.remembered_revision else { return false };
+    if !is_emptied(evidence.revision_after_loss.unwrap_or(revision), before) {
+        return false;
+    }
+    let has_never_joined = own.client_urls.is_empty() && !own.data.has_writes();
+    if has_never_joined {
+        return true;
+    }
+    let has_new_directory =
+        memory.member_directory.is_some_and(|old| Some(old) != DirectoryStamp::read(&data.member()));
+    let has_id_of_first_start = own.cluster_id.is_some_and(|id| evidence.first_start_ids.contains(&id));
+    memory.changed_at.is_some() && has_new_directory && has_id_of_first_start
 }
 
 /// An etcd with a db and no WAL starts a new WAL. It then votes for members with older data.
@@ -202,30 +318,43 @@ fn has_new_wal(db: &Snapshot, wal: &Path, reader: &mut DataReader) -> bool {
         && reader.read_wal(wal).is_ok_and(|wal| wal.is_complete && wal.last_index.0 < applied.0 / 2)
 }
 
+/// Returns the number of committed entries of the WAL that the best copy lacks, if it is known.
 fn entries_after_best_copy(evidence: &RepairEvidence, report: Option<&DataReport>) -> Option<u64> {
     let wal = report?.wal?;
-    let copy = evidence.best_copy().filter(|copy| !is_compressed(&copy.path))?;
-    // The raft index starts again after a restore.
-    if !copy.is_current {
-        return evidence.own.is_restored().then_some(wal.committed.0);
+    let copy = evidence.best_copy()?;
+    if is_compressed(&copy.path) {
+        return None;
     }
-    Some(wal.unapplied_entries(applied_index(&Snapshot::open(&copy.path).ok()?)?))
+    if copy.is_current {
+        let db = Snapshot::open(&copy.path).ok()?;
+        return Some(wal.unapplied_entries(applied_index(&db)?));
+    }
+    // The raft index starts again after a restore, so all entries are later than the copy.
+    if evidence.own.is_restored() { Some(wal.committed.0) } else { None }
 }
 
+/// Returns the writes that the peer check looks for on other members.
 fn newest_writes(evidence: &RepairEvidence, own_db: Option<&Snapshot>) -> Vec<WriteSample> {
-    let own_revision = own_db.and(evidence.own.data.revision());
+    let own_revision = if own_db.is_some() { evidence.own.data.revision() } else { None };
+    if let Some(file) = open_newer_copy(evidence, own_revision) {
+        return sample_writes(&file);
+    }
+    own_db.map(sample_writes).unwrap_or_default()
+}
+
+fn open_newer_copy(evidence: &RepairEvidence, own_revision: Option<Revision>) -> Option<Snapshot> {
     let newer = evidence.copies.iter().filter(|copy| copy.is_current && Some(copy.revision) > own_revision);
-    let newest = newer.filter(|copy| !is_compressed(&copy.path)).max_by_key(|copy| copy.revision);
+    let newest = newer.filter(|copy| !is_compressed(&copy.path)).max_by_key(|copy| copy.revision)?;
     // An older file can be of an earlier cluster with the same ids.
-    let newest = newest
-        .filter(|copy| evidence.has_cluster_changed || Some(copy.revision) >= evidence.remembered_revision);
-    let file = newest.and_then(|copy| Snapshot::open(&copy.path).ok());
-    file.as_ref().or(own_db).map(sample_writes).unwrap_or_default()
+    if !evidence.has_cluster_changed && Some(newest.revision) < evidence.remembered_revision {
+        return None;
+    }
+    Snapshot::open(&newest.path).ok()
 }
 
 /// Returns whether the present data lacks writes of an unused `member` directory, and not because etcdtop has
 /// restored it.
-fn is_missed(member: &Path, own: &OwnMember, data: &DataDir) -> bool {
+fn lacks_writes_of(member: &Path, own: &OwnMember, data: &DataDir) -> bool {
     match own.data {
         OwnData::Good(_) => !own.is_restored() && has_unique_writes(member, &data.member()),
         OwnData::Missing | OwnData::Unreadable => true,
@@ -233,119 +362,165 @@ fn is_missed(member: &Path, own: &OwnMember, data: &DataDir) -> bool {
     }
 }
 
-/// Returns `None` if etcd cannot start with this `member` directory.
-fn read_unused_data(
-    member: &Path,
-    files: MemberFiles<'_>,
-    memory: &RememberedState,
-    reader: &mut DataReader,
-) -> Option<UnusedData> {
-    let wal = if files.wal == files.data.wal() { member.join("wal") } else { files.wal.into() };
-    let report = reader.read(&member.join("snap/db"), &wal);
-    let data_dir = if member.ends_with("member") { member.parent() } else { None };
-    let (path, original_path) = match data_dir {
-        Some(data_dir) if Some(data_dir) == memory.data_dir.as_deref() => (data_dir, None),
-        Some(data_dir) if !files.data.path.exists() => {
-            (data_dir, Some(files.data.path.clone()).filter(|path| path.parent().is_some_and(Path::exists)))
+/// The identity of the member of this host, as the files outside its db give it.
+struct OwnIdentity {
+    /// From the settings.
+    configured_name: Option<UntrustedText>,
+    /// From the marker of the last restore.
+    restored_name: Option<UntrustedText>,
+    /// From the settings.
+    peer_urls: Vec<UntrustedText>,
+    /// From the WAL.
+    cluster_id: Option<ClusterId>,
+    /// From the WAL.
+    member_id: Option<MemberId>,
+}
+
+impl OwnIdentity {
+    fn read(files: MemberFiles<'_>) -> Self {
+        let (cluster_id, member_id) = read_wal_ids(files.wal).unzip();
+        let urls = files.setup.into_iter().flat_map(EtcdSetup::peer_urls);
+        Self {
+            configured_name: files.setup.map(EtcdSetup::name).filter(|name| is_literal(name)).map(Into::into),
+            restored_name: files.data.last_restore().map(|(_, name)| name.as_str().into()),
+            peer_urls: urls.filter(|url| is_literal(url)).map(Into::into).collect(),
+            cluster_id,
+            member_id,
         }
-        _ => (member, Some(files.data.member())),
-    };
-    Some(UnusedData {
-        path: path.into(),
-        original_path,
-        member_id: report.wal?.member_id,
-        revision: report.db?.revision,
-    })
-}
+    }
 
-/// Returns whether the memory is about the present data, or about the data that it has replaced by accident.
-fn is_about(record: &ClusterRecord, own: &OwnMember, after_change: Option<Revision>) -> bool {
-    let is_lost =
-        after_change.or(own.data.revision()).is_none_or(|revision| is_emptied(revision, record.revision));
-    own.cluster_id.is_none_or(|id| id == record.cluster_id) || is_lost && !own.is_restored()
-}
+    fn name(&self) -> Option<&UntrustedText> {
+        self.configured_name.as_ref().or(self.restored_name.as_ref())
+    }
 
-/// The settings come first: they stay with the host if its disk is a copy of another one.
-fn read_own_member(files: MemberFiles<'_>, db: Option<&Snapshot>, members: &[MemberRecord]) -> OwnMember {
-    let ids = read_wal_ids(files.wal);
-    let restored_name = files.data.last_restore().map(|(_, name)| name);
-    let configured_name = files.setup.map(EtcdSetup::name).filter(|name| is_literal(name));
-    let name = configured_name.or(restored_name.as_deref());
-    let urls = files.setup.iter().flat_map(|s| s.peer_urls()).filter(|url| is_literal(url));
-    let urls: Vec<UntrustedText> = urls.map(Into::into).collect();
-    let by_name = members.iter().find(|m| Some(m.name.raw()) == name || m.has_peer_url(&urls));
-    let by_id = members.iter().find(|m| ids.is_some_and(|(_, id)| id == m.id));
-    let is_unknown = ids.is_none() && name.is_none();
-    let configured = files.setup.and_then(|setup| setup.configured_member(members, by_id.map(|m| m.id)));
-    let original = by_id.filter(|m| configured.is_some_and(|own| own.id != m.id));
-    let data = read_data_state(files, if members.is_empty() { None } else { db }, ids.is_some());
-    let only = if is_unknown { members.iter().exactly_one().ok() } else { None };
-    let record = configured.or(by_id).or(by_name).or(only);
-    let role = match record {
-        Some(record) if record.is_learner => OwnRole::Learner,
-        None if !members.is_empty() && !is_unknown => OwnRole::Removed,
-        _ => OwnRole::Voter,
-    };
-    // `--initial-advertise-peer-urls` is out of date after `member update`.
-    let named =
-        record.filter(|m| configured_name.is_none() || Some(m.name.raw()) == name || m.has_peer_url(&urls));
-    let is_db_absent = is_absent(&files.data.database());
-    let wal = files.report.and_then(|report| report.wal.zip(report.db?.applied));
-    let stored_name = named.map(|m| m.name.clone()).filter(|name| !name.is_empty());
-    OwnMember {
-        name: stored_name.or(name.map(Into::into)).unwrap_or_default(),
-        short_name: None,
+    fn is_unknown(&self) -> bool {
+        self.member_id.is_none() && self.name().is_none()
+    }
+
+    fn has_name_or_url_of(&self, entry: &MemberRecord) -> bool {
+        self.name() == Some(&entry.name) || entry.has_peer_url(&self.peer_urls)
+    }
+
+    /// Finds the entry if neither the settings as a whole nor the WAL identify it.
+    fn guess_entry<'a>(&self, members: &'a [MemberRecord]) -> Option<&'a MemberRecord> {
+        if let Some(entry) = members.iter().find(|m| self.has_name_or_url_of(m)) {
+            return Some(entry);
+        }
+        match members {
+            [only] if self.is_unknown() => Some(only),
+            _ => None,
+        }
+    }
+
+    /// Takes the name and the URLs from the db, because the settings are out of date after `member update`.
+    /// But it keeps those of the settings if they share neither the name nor a URL with `entry`.
+    fn to_member(&self, entry: Option<&MemberRecord>) -> OwnMember {
+        let mut own = OwnMember {
+            name: self.name().cloned().unwrap_or_default(),
+            peer_urls: self.peer_urls.clone(),
+            id: self.member_id,
+            cluster_id: self.cluster_id,
+            ..OwnMember::default()
+        };
+        let Some(entry) = entry else { return own };
+        own.id = Some(entry.id);
+        if self.configured_name.is_some() && !self.has_name_or_url_of(entry) {
+            return own;
+        }
+        if !entry.name.is_empty() {
+            own.name = entry.name.clone();
+        }
+        own.client_urls.clone_from(&entry.client_urls);
         // etcdutl stores `localhost` if it gets no peer URL.
-        peer_urls: named
-            .filter(|m| urls.iter().all(is_loopback_url) || !m.peer_urls.iter().all(is_loopback_url))
-            .map_or(urls, |m| m.peer_urls.clone()),
-        client_urls: named.map(|m| m.client_urls.clone()).unwrap_or_default(),
-        id: record.map(|m| m.id).or(ids.map(|(_, id)| id)),
-        cluster_id: ids.map(|(id, _)| id),
-        role,
-        data: if original.is_some() { data.rejected() } else { data },
-        unapplied_entries: wal.map_or(0, |(wal, applied)| wal.unapplied_entries(applied)),
-        is_db_absent,
-        written_at: modified_at(&files.data.database()),
-        is_running: files.data.is_database_open().unwrap_or(false),
-        can_rebuild_db: files.report.is_some_and(|report| {
-            (is_db_absent || report.db_damage.is_some()) && report.wal.is_some_and(|wal| wal.is_complete)
-        }),
-        previous_db: if original.is_some() { None } else { files.report.and_then(|r| r.previous_db) },
-        origin: match original {
-            Some(member) => DataOrigin::CopyOf(member.name.clone()),
-            None if restored_name.is_some() => DataOrigin::Restore,
-            None => DataOrigin::Cluster,
-        },
-        has_quorum: false,
-        setup: OwnSetup {
-            data_dir: Some(files.data.path.clone()),
-            installation: files.setup.map(EtcdSetup::installation).unwrap_or_default(),
-            has_force_new_cluster: files.setup.is_some_and(EtcdSetup::has_force_new_cluster),
-            wal_dir: files.setup.and_then(|setup| setup.path("wal-dir")),
-            is_default: false,
-            copy_directory: None,
-            missing_wal: Some(files.data.wal()).filter(|wal| {
-                files.setup.is_some_and(|setup| setup.settings.get("wal-dir").is_none()) && !wal.exists()
-            }),
-        },
+        let has_placeholder_url =
+            entry.peer_urls.iter().all(is_loopback_url) && !self.peer_urls.iter().all(is_loopback_url);
+        if !has_placeholder_url {
+            own.peer_urls.clone_from(&entry.peer_urls);
+        }
+        own
     }
 }
 
-fn read_data_state(files: MemberFiles<'_>, db: Option<&Snapshot>, has_wal: bool) -> OwnData {
-    let revision = db.and_then(|db| newest_revision(db).ok()).map(|revision| revision.max(Revision(1)));
-    let has_wal_damage = files.report.is_some_and(|report| report.wal_damage.is_some());
-    match revision {
-        _ if files.report.is_some_and(|report| report.db_damage.is_some()) => OwnData::Damaged,
-        Some(revision) if has_wal && !has_wal_damage => OwnData::Good(revision),
-        Some(revision) => OwnData::DbOnly(revision),
-        None if is_denied(&files.data.database()) => OwnData::Unreadable,
-        None if has_wal_damage => OwnData::Damaged,
-        // etcd builds a missing db again from a WAL that is still complete, and a running etcd may just write
-        // its db.
-        None if has_wal => OwnData::Unreadable,
-        None => OwnData::Missing,
+/// Rules 1 and 2. `members` is the list in the db.
+fn read_own_member(files: MemberFiles<'_>, db: Option<&Snapshot>, members: &[MemberRecord]) -> OwnMember {
+    let identity = OwnIdentity::read(files);
+    let of_wal = members.iter().find(|m| Some(m.id) == identity.member_id);
+    let of_settings = files.setup.and_then(|setup| setup.configured_member(members, of_wal.map(|m| m.id)));
+    // The settings come first: they stay with the host if its disk is a copy of another one.
+    let entry = of_settings.or(of_wal).or(identity.guess_entry(members));
+
+    let mut own = identity.to_member(entry);
+    own.role = match entry {
+        Some(entry) if entry.is_learner => OwnRole::Learner,
+        None if !members.is_empty() && !identity.is_unknown() => OwnRole::Removed,
+        Some(_) | None => OwnRole::Voter,
+    };
+    // A db without a member list is not usable.
+    let usable_db = if members.is_empty() { None } else { db };
+    own.data = read_data_state(files, usable_db, &identity);
+    own.is_db_absent = is_absent(&files.data.database());
+    own.written_at = modified_at(&files.data.database());
+    own.is_running = files.data.is_database_open().unwrap_or(false);
+    own.setup = read_setup(files);
+    if let Some(report) = files.report {
+        add_report(&mut own, report);
     }
+
+    if let Some(configured) = of_settings
+        && let Some(owner) = of_wal
+        && configured.id != owner.id
+    {
+        own.origin = DataOrigin::CopyOf(owner.name.clone());
+        own.data = own.data.rejected();
+        own.previous_db = None;
+    } else if identity.restored_name.is_some() {
+        own.origin = DataOrigin::Restore;
+    }
+    own
+}
+
+fn add_report(own: &mut OwnMember, report: &DataReport) {
+    own.previous_db = report.previous_db;
+    let Some(wal) = report.wal else { return };
+    own.can_rebuild_db = wal.is_complete && (own.is_db_absent || report.db_damage.is_some());
+    if let Some(applied) = report.db.and_then(|db| db.applied) {
+        own.unapplied_entries = wal.unapplied_entries(applied);
+    }
+}
+
+fn read_setup(files: MemberFiles<'_>) -> OwnSetup {
+    let mut own = OwnSetup { data_dir: Some(files.data.path.clone()), ..OwnSetup::default() };
+    let Some(setup) = files.setup else { return own };
+    own.installation = setup.installation();
+    own.has_force_new_cluster = setup.has_force_new_cluster();
+    own.wal_dir = setup.path("wal-dir");
+    if setup.settings.get("wal-dir").is_none() && !files.data.wal().exists() {
+        own.missing_wal = Some(files.data.wal());
+    }
+    own
+}
+
+fn read_data_state(files: MemberFiles<'_>, db: Option<&Snapshot>, identity: &OwnIdentity) -> OwnData {
+    if files.report.is_some_and(|report| report.db_damage.is_some()) {
+        return OwnData::Damaged;
+    }
+    let has_wal = identity.member_id.is_some();
+    let has_wal_damage = files.report.is_some_and(|report| report.wal_damage.is_some());
+    if let Some(db) = db
+        && let Ok(newest) = newest_revision(db)
+    {
+        let revision = newest.max(Revision(1));
+        return if has_wal && !has_wal_damage { OwnData::Good(revision) } else { OwnData::DbOnly(revision) };
+    }
+    if is_denied(&files.data.database()) {
+        return OwnData::Unreadable;
+    }
+    if has_wal_damage {
+        return OwnData::Damaged;
+    }
+    // etcd builds a missing db again from a WAL that is still complete, and a running etcd may just write its
+    // db.
+    if has_wal { OwnData::Unreadable } else { OwnData::Missing }
 }
 
 fn is_denied(file: &Path) -> bool {
@@ -356,13 +531,24 @@ fn is_denied(file: &Path) -> bool {
 /// of all members.
 fn first_start_ids(setup: Option<&EtcdSetup>, peers: &[Peer]) -> Vec<ClusterId> {
     let token = setup.and_then(|setup| setup.settings.get("initial-cluster-token")).unwrap_or("etcd-cluster");
-    let alone = peers.iter().map(|peer| vec![peer.record.clone()]);
-    alone.chain(setup.map(initial_members)).map(|members| first_start_id(&members, token)).collect()
+    let mut ids = Vec::new();
+    for peer in peers {
+        ids.push(first_start_id(std::slice::from_ref(&peer.record), token));
+    }
+    if let Some(setup) = setup {
+        ids.push(first_start_id(&initial_members(setup), token));
+    }
+    ids
 }
 
 fn first_start_id(members: &[MemberRecord], token: &str) -> ClusterId {
-    let urls = members.iter().map(|m| m.peer_urls.iter().map(|url| url.raw().to_owned()).collect());
-    restored_cluster_id(&urls.map(|urls| (String::new(), urls)).collect_vec(), token)
+    let mut unnamed = Vec::new();
+    for member in members {
+        let urls = member.peer_urls.iter().map(|url| url.raw().to_owned()).collect();
+        // The names do not change the id.
+        unnamed.push((String::new(), urls));
+    }
+    restored_cluster_id(&unnamed, token)
 }
 
 /// Returns the members in `--initial-cluster`. Their ids are unknown.

@@ -1,5 +1,14 @@
 //! Replaces the data of one member.
-//! These files are the only state, so that a restore can be killed at any time.
+//!
+//! 1. The old data is moved aside, and never deleted. That happens only when the new data is complete on the
+//!    disk.
+//! 2. The data is not replaced while an etcd uses it, or while another restore runs.
+//! 3. The files below are the only state, so a restore can be killed at any time.
+//!    They give its [`RestoreStage`].
+//!
+//! Example: a restore is killed after it has moved `member` to `old-1`.
+//! `new/member` still exists, so the stage is `Prepared`.
+//! The next run moves it into place, and the stage is `Replaced`.
 //!
 //! ```text
 //! member/                 the data that etcd uses; after a restore, `etcdtop-restore` in it has id and name
@@ -40,6 +49,7 @@ use crate::os::files::{self, open_directory};
 pub use crate::host::files::resolve;
 
 const MARKER: &str = "member/etcdtop-restore";
+const IN_USE: &str = "etcd has started on this data directory: stop it";
 const SELINUX_LABEL: &str = "security.selinux";
 
 /// How far a restore has come, in the order of time.
@@ -58,7 +68,10 @@ impl DataDir {
         let text = read_marker(&self.path)?;
         let (id, name) = text.split_once(' ')?;
         // The user of etcd can write this file, and the id is printed in advice.
-        id.bytes().all(|b| b.is_ascii_hexdigit() || b == b'-').then(|| (id.into(), name.into()))
+        if !id.bytes().all(|b| b.is_ascii_hexdigit() || b == b'-') {
+            return None;
+        }
+        Some((id.into(), name.into()))
     }
 
     pub(crate) fn restored_at(&self) -> Option<jiff::Timestamp> {
@@ -79,36 +92,42 @@ impl DataDir {
     /// Returns the db files that restores have moved aside. The data from before the last restore is first.
     pub(super) fn old_databases(&self) -> Vec<PathBuf> {
         // The user of etcd must not choose the data that root is advised to restore.
-        let ids = self.restore_ids().filter(|id| self.open_restore_directory(id).is_ok()).sorted().rev();
+        let ids = self.private_restore_ids().sorted().rev();
         let directories = ids.flat_map(|id| entries(&self.restore_directory(&id)).sorted());
         directories.map(|old| old.join("snap/db")).filter(|db| db.is_file()).collect()
     }
 
     /// Returns each `restore-ID` with the space that it takes on the disk.
     pub fn restore_directories(&self) -> Vec<(PathBuf, Bytes)> {
-        let ids = self.restore_ids().filter(|id| self.open_restore_directory(id).is_ok());
-        ids.map(|id| self.restore_directory(&id))
-            .map(|path| (path.clone(), Bytes(disk_usage(&path))))
-            .collect()
+        let mut directories = Vec::new();
+        for id in self.private_restore_ids() {
+            let path = self.restore_directory(&id);
+            let size = Bytes(disk_usage(&path));
+            directories.push((path, size));
+        }
+        directories
+    }
+
+    /// Returns the id of each `restore-ID` that only this user can write.
+    fn private_restore_ids(&self) -> impl Iterator<Item = String> {
+        self.restore_ids().filter(|id| self.open_restore_directory(id).is_ok())
     }
 
     /// Reads the stage of a restore from the files that exist.
     pub fn stage(&self, id: &str) -> RestoreStage {
         let directory = self.restore_directory(id);
         if !directory.join("new").exists() {
-            // With the marker, the user has deleted the old data.
-            if marked_name(&self.path, id).is_some() {
-                RestoreStage::Finished
-            } else {
-                RestoreStage::NotPrepared
-            }
-        } else if directory.join("new/member").exists() {
-            RestoreStage::Prepared
-        } else if directory.join("finished").exists() {
-            RestoreStage::Finished
-        } else {
-            RestoreStage::Replaced
+            // The user may have deleted `restore-ID` after the restore. Then only the marker is left.
+            let is_in_place = marked_name(&self.path, id).is_some();
+            return if is_in_place { RestoreStage::Finished } else { RestoreStage::NotPrepared };
         }
+        if directory.join("new/member").exists() {
+            return RestoreStage::Prepared;
+        }
+        if directory.join("finished").exists() {
+            return RestoreStage::Finished;
+        }
+        RestoreStage::Replaced
     }
 
     /// Returns the member that the data of this restore was made for, or `None` if the data is not where its
@@ -129,8 +148,12 @@ impl DataDir {
     /// Returns the rule for this path and for `--wal-dir`.
     /// The owner of a directory that any user could have made proves nothing.
     pub(crate) fn path_rule(&self) -> PathRule {
-        let owner = self.owner().ok().filter(|owner| HostTrust::read(&HostFiles::this()).has_user(owner.uid));
-        owner.map_or(PathRule::Named, |owner| PathRule::Data { etcd_user: owner.uid })
+        if let Ok(owner) = self.owner()
+            && HostTrust::read(&HostFiles::this()).has_user(owner.uid)
+        {
+            return PathRule::Data { etcd_user: owner.uid };
+        }
+        PathRule::Named
     }
 
     /// Returns whether an earlier run of this restore has started to replace a separate WAL directory.
@@ -142,7 +165,7 @@ impl DataDir {
         self.running_restores().next().is_some()
     }
 
-    /// Returns their ids.
+    /// Returns the ids of the restores that run.
     /// Each restore locks its own directory, because any user may be able to lock the data directory.
     fn running_restores(&self) -> impl Iterator<Item = String> {
         self.restore_ids()
@@ -163,9 +186,13 @@ impl DataDir {
     /// Returns the id of the etcd that has the database open. `None` if this user may not see its files.
     pub fn process_id(&self) -> Option<u32> {
         let database = self.database().metadata().ok();
-        self.find_process(|process, file| match (&database, file.link.metadata()) {
-            (Some(database), Ok(open)) if is_same_file(database, &open) => true,
-            _ => self.is_deleted_database(process, file),
+        self.find_process(|process, file| {
+            if let Some(database) = &database
+                && file.link.metadata().is_ok_and(|open| is_same_file(database, &open))
+            {
+                return true;
+            }
+            self.is_deleted_database(process, file)
         })
     }
 
@@ -179,12 +206,14 @@ impl DataDir {
 
     fn is_deleted_database(&self, process: &HostProcess, file: &OpenFile) -> bool {
         let Some(directory) = file.target.strip_suffix("/member/snap/db (deleted)") else { return false };
-        match process.path(&format!("root{directory}")).metadata() {
-            Ok(theirs) if theirs.nlink() > 0 => {
-                self.path.metadata().is_ok_and(|own| is_same_file(&own, &theirs))
-            }
-            _ => Path::new(directory) == self.path,
+        // In a container, the same directory has another path.
+        if let Ok(theirs) = process.path(&format!("root{directory}")).metadata()
+            && theirs.nlink() > 0
+        {
+            return self.path.metadata().is_ok_and(|own| is_same_file(&own, &theirs));
         }
+        // The directory is deleted too, or hidden from this user. Only its path is left to compare.
+        Path::new(directory) == self.path
     }
 
     /// Changes nothing, and fails where [`Self::start_restore`] would refuse.
@@ -194,7 +223,8 @@ impl DataDir {
             return Err(ErrorKind::WouldBlock.into());
         }
         let path = self.restore_directory(id);
-        path.symlink_metadata().map_or(Ok(()), |stat| check_private(&path, &stat))
+        let Ok(stat) = path.symlink_metadata() else { return Ok(()) };
+        check_private(&path, &stat)
     }
 
     /// Creates the directories, and locks them against a second restore.
@@ -271,24 +301,17 @@ impl RestoreDirectory<'_> {
     /// `wal_dir` is etcd's `--wal-dir`.
     /// Its files are replaced while no `member` is in place, so that a WAL never meets the wrong db.
     pub fn replace_data(&self, wal_dir: Option<&Path>) -> io::Result<()> {
-        const IN_USE: &str = "etcd has started on this data directory: stop it";
         let member = self.data_path().join("member");
         let new = self.path().join("new/member");
         // Without the new data, the old data must stay.
         new.metadata()?;
-        let wal = wal_dir.map(|path| self.copy_wal(path)).transpose()?;
-        if self.data.is_in_use()? || wal_dir.map_or(Ok(false), is_wal_in_use)? {
-            return Err(io::Error::other(IN_USE));
-        }
+        let wal = match wal_dir {
+            Some(path) => Some(self.copy_wal(path)?),
+            None => None,
+        };
+        self.check_not_in_use(wal_dir)?;
         if member.is_dir() {
-            let old = self.path().join(self.unused_name("old"));
-            // There is no sync between the two renames, because an etcd that starts in this gap creates an
-            // empty database.
-            fs::rename(&member, &old)?;
-            if has_locks(&old).unwrap_or(true) {
-                move_durably(&old, &member)?;
-                return Err(io::Error::other(IN_USE));
-            }
+            self.move_aside(&member)?;
         }
         if let Some(wal) = wal {
             // With a file in the place of `member`, an etcd that starts after a reboot exits, and does not
@@ -302,6 +325,31 @@ impl RestoreDirectory<'_> {
         }
         move_durably(&new, &member)?;
         self.directory.sync_all()
+    }
+
+    fn check_not_in_use(&self, wal_dir: Option<&Path>) -> io::Result<()> {
+        if self.data.is_in_use()? {
+            return Err(io::Error::other(IN_USE));
+        }
+        if let Some(wal_dir) = wal_dir
+            && is_wal_in_use(wal_dir)?
+        {
+            return Err(io::Error::other(IN_USE));
+        }
+        Ok(())
+    }
+
+    /// Renames `member` to `old-N`. If etcd has started on it since the last check, moves it back and fails.
+    fn move_aside(&self, member: &Path) -> io::Result<()> {
+        let old = self.path().join(self.unused_name("old"));
+        // No sync follows, because an etcd that starts before the new data is in place creates an empty
+        // database.
+        fs::rename(member, &old)?;
+        if has_locks(&old).unwrap_or(true) {
+            move_durably(&old, member)?;
+            return Err(io::Error::other(IN_USE));
+        }
+        Ok(())
     }
 
     /// Copies the new WAL to the disk of `wal_dir`.
@@ -349,13 +397,19 @@ impl WalDirectory {
         let restore = path_of(&self.restore);
         let old = restore.join(unused_name(&restore, "old"));
         let old_directory = create_directory(&old)?;
-        for (from, to) in [(&directory, &old), (&restore.join("new"), &directory)] {
-            for file in wal_files(from)? {
-                fs::rename(file.path(), to.join(file.file_name()))?;
-            }
-        }
-        [&old_directory, &self.restore, &self.directory].into_iter().try_for_each(File::sync_all)
+        move_wal_files(&directory, &old)?;
+        move_wal_files(&restore.join("new"), &directory)?;
+        old_directory.sync_all()?;
+        self.restore.sync_all()?;
+        self.directory.sync_all()
     }
+}
+
+fn move_wal_files(from: &Path, to: &Path) -> io::Result<()> {
+    for file in wal_files(from)? {
+        fs::rename(file.path(), to.join(file.file_name()))?;
+    }
+    Ok(())
 }
 
 /// The user, the group and the SELinux label that etcd needs to use a file.
@@ -375,7 +429,9 @@ impl FileOwner {
     fn apply_and_sync(&self, path: &Path) -> io::Result<()> {
         let is_directory = path.symlink_metadata()?.is_dir();
         if is_directory {
-            fs::read_dir(path)?.try_for_each(|entry| self.apply_and_sync(&entry?.path()))?;
+            for entry in fs::read_dir(path)? {
+                self.apply_and_sync(&entry?.path())?;
+            }
         }
         lchown(path, Some(self.uid), Some(self.gid))?;
         // A file system that is mounted with one label refuses each change.
@@ -424,8 +480,10 @@ fn open_private(path: &Path) -> io::Result<File> {
 }
 
 fn check_private(path: &Path, stat: &fs::Metadata) -> io::Result<()> {
-    if stat.is_dir() && stat.uid() == rustix::process::geteuid().as_raw() && stat.mode().trailing_zeros() >= 6
-    {
+    let is_own = stat.uid() == rustix::process::geteuid().as_raw();
+    // The lowest six bits are the permissions of the group and of other users.
+    let is_closed_to_others = stat.mode().trailing_zeros() >= 6;
+    if stat.is_dir() && is_own && is_closed_to_others {
         return Ok(());
     }
     Err(io::Error::other(format!(
@@ -435,6 +493,7 @@ fn check_private(path: &Path, stat: &fs::Metadata) -> io::Result<()> {
     )))
 }
 
+/// Returns the name in the marker, if the restore `id` has made the data in `directory`.
 fn marked_name(directory: &Path, id: &str) -> Option<String> {
     let text = read_marker(directory)?;
     if !directory.join("member/snap/db").exists() {

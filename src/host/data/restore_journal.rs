@@ -87,11 +87,12 @@ impl DataDir {
         }
         let start = self.restore_start(&id)?;
         let can_undo = has_stopped_pods && !is_in_place && self.member().is_dir();
+        let can_resume = stage == RestoreStage::Prepared || is_in_place;
         Some(InterruptedRestore {
-            arguments: (stage == RestoreStage::Prepared || is_in_place).then(|| start.arguments.into()),
+            arguments: if can_resume { Some(start.arguments.into()) } else { None },
             is_recovery: start.is_recovery,
             other_members: start.other_members.into_keys().collect(),
-            undo_command: can_undo.then(|| pods.start_command()),
+            undo_command: if can_undo { Some(pods.start_command()) } else { None },
         })
     }
 }

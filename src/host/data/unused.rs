@@ -32,7 +32,10 @@ impl DirectoryStamp {
 /// `None` unless etcd runs with it: the settings can be newer than the process.
 pub fn used_data_dir(host: &HostFiles) -> Option<PathBuf> {
     let data = DataDir::from_setup(host, &stored_setups(host).next()?)?;
-    data.is_database_open().ok()?.then_some(data.path)
+    if !data.is_database_open().ok()? {
+        return None;
+    }
+    Some(data.path)
 }
 
 /// Returns the former `member` directories in and next to `data`, `remembered` and the usual data
@@ -60,11 +63,15 @@ pub fn has_unique_writes(old: &Path, new: &Path) -> bool {
     if !mounts::is_responding(old) {
         return false;
     }
-    let [Ok(old), Ok(new)] = [old, new].map(|member| Snapshot::open(&member.join("snap/db"))) else {
-        return false;
-    };
-    matches!((newest_revision(&old), newest_revision(&new)), (Ok(old), Ok(new)) if old > new)
-        || matches!(compare_history(&old, &new), Ok(HistoryComparison::DiffersAt(_)))
+    let Ok(old) = Snapshot::open(&old.join("snap/db")) else { return false };
+    let Ok(new) = Snapshot::open(&new.join("snap/db")) else { return false };
+    if let Ok(old_revision) = newest_revision(&old)
+        && let Ok(new_revision) = newest_revision(&new)
+        && old_revision > new_revision
+    {
+        return true;
+    }
+    matches!(compare_history(&old, &new), Ok(HistoryComparison::DiffersAt(_)))
 }
 
 /// Returns `root`, and neighbours such as `/var/lib/etcd.old`.

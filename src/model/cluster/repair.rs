@@ -1,4 +1,13 @@
 //! Completes the evidence for a repair with a cluster view, and the verdict with that evidence.
+//!
+//! 1. A poll is newer than the files and the peer check. So a member that responds to the poller overwrites
+//!    their revision, ids and leader.
+//! 2. If only the member of this host is polled and it is down, the peer check can still show a quorum.
+//!    That takes more than half of all voters. Each must have the cluster id of this host and a leader, and
+//!    must have no alarm and no lost writes.
+//!
+//! Example: only m1 is polled, and it is stopped. If m2 and m3 report a leader, the cluster has a quorum.
+//! If only m2 does, no quorum is known.
 
 use std::fmt;
 
@@ -6,15 +15,20 @@ use itertools::Itertools;
 
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::repair::{OwnData, OwnRole, Peer, PeerState, RepairEvidence, RunningEtcd};
-use crate::model::{ClusterEvidence, ClusterView, MemberView, UntrustedText};
+use crate::model::membership::MemberRecord;
+use crate::model::{ClusterEvidence, ClusterView, MemberStatus, MemberView, UntrustedText};
 
+/// Returns `None` if `view` shows the whole name.
 fn short_name(view: &ClusterView, name: &UntrustedText) -> Option<UntrustedText> {
     let label = view.label_of_name(name.raw());
-    (label != name.printable()).then(|| label.into())
+    if label == name.printable() {
+        return None;
+    }
+    Some(label.into())
 }
 
 /// The voters that serve without the member of this host.
-/// They get no row: nothing proves who they are, so no plan may use them.
+/// They get no row: their identity is not proven, so no plan may use them.
 pub(crate) struct PeerQuorum {
     labels: Vec<String>,
 }
@@ -85,6 +99,8 @@ impl RepairEvidence {
         self.majority_where(|etcd| etcd.has_leader != Some(false)).is_some()
     }
 
+    /// Returns the other voters of this cluster that pass `can_serve`, if they are more than half of all
+    /// voters.
     fn majority_where(&self, can_serve: fn(&RunningEtcd) -> bool) -> Option<Vec<&Peer>> {
         let cluster_id = self.own.cluster_id?;
         let mut voters = usize::from(self.own.role == OwnRole::Voter);
@@ -96,9 +112,11 @@ impl RepairEvidence {
                 serving.push(peer);
             }
             // A damaged db lists no member.
-            voters += usize::from(peer.is_listed || is_serving);
+            if peer.is_listed || is_serving {
+                voters += 1;
+            }
         }
-        (serving.len() > voters / 2).then_some(serving)
+        if serving.len() > voters / 2 { Some(serving) } else { None }
     }
 
     /// Gives the members the same form of their names as `view` has.
@@ -126,32 +144,54 @@ impl RepairEvidence {
         let members: Vec<_> = view.members.iter().filter_map(MemberView::record).collect();
         let is_own_cluster = self.own.cluster_id.zip(view.cluster_id).is_none_or(|(own, shown)| own == shown);
         for m in &view.members {
-            let status = if m.state.is_responding() { m.status.as_ref() } else { None };
             if own_row.is_some_and(|own| std::ptr::eq(own, m)) {
-                self.own.has_quorum = m.state.is_healthy() && !m.learner;
-                if let Some(status) = status {
-                    self.own.is_running = true;
-                    self.own.id = Some(status.member_id);
-                    self.own.cluster_id = Some(status.cluster_id);
-                    self.own.data = OwnData::Good(status.revision);
-                    self.own.role = if m.learner { OwnRole::Learner } else { OwnRole::Voter };
-                }
+                self.merge_own_row(m);
                 continue;
             }
-            let at = m.record().and_then(|record| self.add_peer(record, is_own_cluster));
-            let Some((peer, status)) = at.map(|at| &mut self.peers[at]).zip(status) else { continue };
-            peer.state = PeerState::Running(RunningEtcd {
-                cluster_id: Some(status.cluster_id),
-                has_leader: (!m.learner).then(|| m.state.is_healthy()),
-                revision: Some(status.revision),
-                members: members.clone(),
-                has_lost_writes: peer.running().and_then(|etcd| etcd.has_lost_writes),
-                is_peer_port_closed: peer.running().is_some_and(|etcd| etcd.is_peer_port_closed),
-                is_polled: true,
-                has_alarm: !m.alarms.is_empty(),
-            });
+            if let Some(record) = m.record()
+                && let Some(position) = self.add_peer(record, is_own_cluster)
+            {
+                merge_peer_row(&mut self.peers[position], m, &members);
+            }
         }
     }
+
+    fn merge_own_row(&mut self, m: &MemberView) {
+        self.own.has_quorum = m.state.is_healthy() && !m.learner;
+        let Some(status) = current_status(m) else { return };
+        self.own.is_running = true;
+        self.own.id = Some(status.member_id);
+        self.own.cluster_id = Some(status.cluster_id);
+        self.own.data = OwnData::Good(status.revision);
+        self.own.role = if m.learner { OwnRole::Learner } else { OwnRole::Voter };
+    }
+}
+
+/// `members` is the member list of the polled cluster.
+fn merge_peer_row(peer: &mut Peer, m: &MemberView, members: &[MemberRecord]) {
+    let Some(status) = current_status(m) else { return };
+    // Only the peer check compares writes and probes the peer port.
+    let checked = peer.running();
+    let has_lost_writes = checked.and_then(|etcd| etcd.has_lost_writes);
+    let is_peer_port_closed = checked.is_some_and(|etcd| etcd.is_peer_port_closed);
+    peer.state = PeerState::Running(RunningEtcd {
+        cluster_id: Some(status.cluster_id),
+        has_leader: if m.learner { None } else { Some(m.state.is_healthy()) },
+        revision: Some(status.revision),
+        members: members.to_vec(),
+        has_lost_writes,
+        is_peer_port_closed,
+        is_polled: true,
+        has_alarm: !m.alarms.is_empty(),
+    });
+}
+
+/// A member that no longer responds keeps its last status, which is out of date.
+fn current_status(m: &MemberView) -> Option<&MemberStatus> {
+    if !m.state.is_responding() {
+        return None;
+    }
+    m.status.as_ref()
 }
 
 #[cfg(test)]

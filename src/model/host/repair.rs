@@ -1,4 +1,15 @@
 //! The evidence for a repair: every known copy of the data, and every member that runs or may run.
+//!
+//! [`RepairEvidence`] also draws three conclusions. A revision is *emptied* if it is 1, or less than half the
+//! revision that an earlier run of etcdtop has seen.
+//! 1. The member has *lost its data* if its revision is emptied, and it is alone with good data, or has
+//!    started empty and has no quorum.
+//! 2. Its revision has *fallen* if it is alone, is stopped, and is below that earlier revision by any amount.
+//! 3. The *best copy* is the file with the highest revision among those with the history of this cluster.
+//!    Without such a file, it is the newest file. Nearly empty old data does not count then.
+//!
+//! Example: an earlier run has seen revision 900, and the only member is stopped.
+//! At revision 800, its revision has fallen. At revision 300, it has also lost its data.
 
 use std::cmp::Reverse;
 use std::path::PathBuf;
@@ -126,17 +137,17 @@ impl OwnMember {
         NamedMember::from_name(self.label())
     }
 
-    /// Returns whether etcdtop has made its data, by a restore or by `recover quorum`.
+    /// Returns whether a restore or `recover quorum` has made its data.
     pub fn is_restored(&self) -> bool {
         self.origin == DataOrigin::Restore
     }
 
     /// Returns the entry of this host in a member list. Members of two clusters can have the same id.
     pub fn entry_in<'a>(&self, members: &'a [MemberRecord]) -> Option<&'a MemberRecord> {
-        let by_url = members.iter().find(|m| m.has_peer_url(&self.peer_urls));
-        by_url.or_else(|| {
-            members.iter().find(|m| Some(m.id) == self.id && (m.name == self.name || m.name.is_empty()))
-        })
+        if let Some(entry) = members.iter().find(|m| m.has_peer_url(&self.peer_urls)) {
+            return Some(entry);
+        }
+        members.iter().find(|m| Some(m.id) == self.id && (m.name == self.name || m.name.is_empty()))
     }
 }
 
@@ -187,6 +198,15 @@ pub enum OwnData {
 }
 
 impl OwnData {
+    pub const fn is_good(self) -> bool {
+        matches!(self, Self::Good(_))
+    }
+
+    /// Returns whether the db is valid and has a write. An etcd without writes has revision 1.
+    pub fn has_writes(self) -> bool {
+        self.revision().is_some_and(|revision| revision.0 > 1)
+    }
+
     /// Returns whether nothing is known that keeps etcd from starting with this data.
     pub const fn may_start(self) -> bool {
         matches!(self, Self::Good(_) | Self::Unreadable)
@@ -222,7 +242,7 @@ pub struct Peer {
     pub short_name: Option<UntrustedText>,
 }
 
-/// What this host finds at the URLs of another member.
+/// Result of the peer check at the URLs of another member.
 #[derive(Clone, Debug, PartialEq)]
 pub enum PeerState {
     /// Its host refuses connections.
@@ -324,22 +344,41 @@ impl RepairEvidence {
     /// A member that has a quorum with other members does not count: its cluster may be a restore of an old
     /// snapshot.
     pub fn has_lost_data(&self) -> bool {
-        let Some((revision, before)) = self.own.data.revision().zip(self.remembered_revision) else {
+        if !self.has_emptied_revision() {
             return false;
-        };
-        let is_waiting = self.own.origin == DataOrigin::EmptyStart && !self.own.has_quorum;
-        let is_alone = self.is_alone() && matches!(self.own.data, OwnData::Good(_));
-        // New writes raise the revision again.
-        let was_emptied =
-            !self.own.has_quorum && self.revision_after_loss.is_some_and(|r| is_emptied(r, before));
-        (is_emptied(revision, before) || was_emptied) && (is_alone || is_waiting)
+        }
+        if self.is_alone() && self.own.data.is_good() {
+            return true;
+        }
+        self.own.origin == DataOrigin::EmptyStart && !self.own.has_quorum
+    }
+
+    fn has_emptied_revision(&self) -> bool {
+        let Some(revision) = self.own.data.revision() else { return false };
+        let Some(before) = self.remembered_revision else { return false };
+        if is_emptied(revision, before) {
+            return true;
+        }
+        // New writes raise the revision again, so the first revision after the loss counts too.
+        !self.own.has_quorum && self.revision_after_loss.is_some_and(|first| is_emptied(first, before))
+    }
+
+    /// Returns whether etcd may start with the data directory, and the member has not lost its data.
+    pub fn can_start_with_own_data(&self) -> bool {
+        self.own.data.may_start() && !self.has_lost_data()
     }
 
     /// Returns the revision to which the only member has gone back, if an earlier run has seen a higher one.
     pub fn fallen_revision(&self) -> Option<Revision> {
-        let own = Revision(self.own.data.revision()?.0.saturating_add_unsigned(self.own.unapplied_entries));
-        let lowest = self.revision_after_loss.unwrap_or(own);
-        (self.is_alone() && !self.own.is_running && Some(lowest) < self.remembered_revision).then_some(lowest)
+        if !self.is_alone() || self.own.is_running {
+            return None;
+        }
+        let before = self.remembered_revision?;
+        let in_db = self.own.data.revision()?;
+        // Each entry of the WAL can be one more write.
+        let with_wal = Revision(in_db.0.saturating_add_unsigned(self.own.unapplied_entries));
+        let lowest = self.revision_after_loss.unwrap_or(with_wal);
+        if lowest < before { Some(lowest) } else { None }
     }
 
     /// Returns [`Self::best_copy`] if it has the history of the present cluster.
@@ -349,6 +388,7 @@ impl RepairEvidence {
 
     /// Returns the current copy with the highest revision, or else the newest file.
     pub fn best_copy(&self) -> Option<&DataCopy> {
+        // Of equal revisions, `max_by_key` returns the last. After `rev`, that is the newest file.
         let current = self.copies.iter().rev().filter(|copy| copy.is_current);
         if let Some(best) = current.max_by_key(|copy| copy.revision) {
             return Some(best);
@@ -429,6 +469,8 @@ impl RepairEvidence {
         Some(self.peers.len() - 1)
     }
 
+    /// Makes the member of `record` a voter, if `record` says so.
+    ///
     /// A voter never becomes a learner again, and etcd 3.5.1 to 3.5.19 leave a promoted member as a learner
     /// in the db (etcd#19557).
     pub fn correct_role(&mut self, record: &MemberRecord) {
