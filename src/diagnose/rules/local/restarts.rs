@@ -1,4 +1,19 @@
 //! Finds a member that ends again and again, although it may be healthy in between.
+//!
+//! The log is cut into runs, one for each process. The last runs that have ended are a loop if:
+//! 1. They are short: under 10 min if a signal has stopped them, else under 1 h.
+//! 2. There are three that ended like the last one. Maintenance and the time before a restore do not count.
+//!    The kubelet keeps only two logs, so its count of three restarts can stand in for the other runs.
+//!    Two are enough in a log that the user has named, if it has no other run.
+//! 3. The loop goes on: the last start or end is newer than three times the longest recent pause, plus 15 s,
+//!    and within the limit of 1. For a member that is down and counted by the kubelet, 10 min are allowed.
+//! 4. If they ended before etcd was ready, the newest run is not ready either.
+//!
+//! A loop is a warning. Three clean stops of a ready etcd are only a note: an operator may be trying settings.
+//! There is no finding if another rule explains the restarts, such as an error at the start or lost data.
+//!
+//! Example: the kernel kills etcd for lack of memory at 10:00, 10:02 and 10:04, and it is ready each time
+//! in between. At 10:05 it "is OOM-killed repeatedly". If it keeps running, the finding ends soon after 10:10.
 
 use std::time::Duration;
 
@@ -52,6 +67,7 @@ struct EtcdRun {
     started_at: Timestamp,
     /// After a kill, the time of the next start.
     ended_at: Timestamp,
+    /// `None` while the process runs. `ended_at` is the time of its start then.
     end: Option<RunEnd>,
     is_ready: bool,
 }
@@ -87,7 +103,11 @@ fn runs_of(report: &LogReport, silent_end: RunEnd) -> Vec<EtcdRun> {
                 finish_last(&mut runs, at, silent_end);
                 runs.push(EtcdRun { started_at: at, ended_at: at, end: None, is_ready: false });
             }
-            LogEvent::Ready => runs.last_mut().into_iter().for_each(|run| run.is_ready = true),
+            LogEvent::Ready => {
+                if let Some(run) = runs.last_mut() {
+                    run.is_ready = true;
+                }
+            }
             LogEvent::Stopped => finish_last(&mut runs, at, RunEnd::Stopped),
             LogEvent::Failed => finish_last(&mut runs, at, RunEnd::Failed),
             _ => {}
@@ -100,51 +120,84 @@ fn runs_of(report: &LogReport, silent_end: RunEnd) -> Vec<EtcdRun> {
 /// A supervisor may double its delay each time.
 fn max_pause(runs: &[EtcdRun]) -> Duration {
     let is_stopped = runs.last().is_some_and(|run| run.end == Some(RunEnd::Stopped));
-    // The run before the first of three crashes can be long, and is no gap between them.
-    let pauses = runs.iter().tail(if is_stopped { 4 } else { 3 }).tuple_windows().map(|(earlier, later)| {
-        time_between(if is_stopped { earlier.ended_at } else { earlier.started_at }, later.started_at)
-    });
-    3 * pauses.max().unwrap_or_default() + MIN_BACKOFF
+    let longest = if is_stopped {
+        let pairs = runs.iter().tail(4).tuple_windows();
+        pairs.map(|(earlier, later)| time_between(earlier.ended_at, later.started_at)).max()
+    } else {
+        // The run before the first of three crashes can be long, and is no gap between them.
+        let pairs = runs.iter().tail(3).tuple_windows();
+        pairs.map(|(earlier, later)| time_between(earlier.started_at, later.started_at)).max()
+    };
+    3 * longest.unwrap_or_default() + MIN_BACKOFF
 }
 
 impl JudgedLog<'_> {
-    /// Returns the runs of a loop that goes on, the newest first.
+    /// Returns the runs of a loop that goes on, the newest first. The list is never empty.
     fn find_loop(&self) -> Option<Vec<EtcdRun>> {
-        // The etcd inside another program logs no signal.
-        let silent_end = if self.input.view.installation().row().embedded_in.is_some() {
-            RunEnd::Stopped
-        } else {
-            RunEnd::Killed
-        };
-        let mut all = runs_of(self.report, silent_end);
-        // A process that starts refuses connections too.
-        if all.last()?.is_ready && self.member.is_some_and(|m| m.state == MemberState::Refused) {
-            finish_last(&mut all, self.report.last_line_at?, silent_end);
-        }
+        let all = self.all_runs()?;
+        // `newest` may still run. `last` is the newest run that has ended.
         let newest = *all.last()?;
         let ended = all.iter().rev().filter(|run| run.end.is_some());
         let mut runs = ended.take_while(|run| run.is_in_loop_with(&newest)).copied().collect_vec();
         let last = *runs.first()?;
-        runs.retain(|run| {
-            (run.end, run.is_ready) == (last.end, last.is_ready)
-                && !self.input.history.has_maintenance_at(run.ended_at)
-                && Some(run.started_at) > self.restored_at()
-        });
-
-        // The kubelet keeps only the logs of the last two runs.
-        let is_counted = all.len() <= 2 && self.report.restarts >= Some(MIN_RUNS);
-        let is_down = newest.end.is_some() && !self.is_healthy();
-        let is_unplanned = last.end != Some(RunEnd::Stopped)
-            || time_between(last.ended_at, newest.started_at) >= MIN_BACKOFF;
-        let min_runs = match self.member {
-            _ if is_counted && (is_down || is_unplanned) => 1,
-            None if is_down && all.len() == 2 => 2,
-            _ => MIN_RUNS,
+        if !last.is_ready && newest.is_ready {
+            return None;
+        }
+        runs.retain(|run| run.end == last.end && run.is_ready == last.is_ready && !self.is_excused(run));
+        if (runs.len() as u64) < self.min_runs(&all, &last, &newest) {
+            return None;
+        }
+        let max_age = if self.is_counted_by_kubelet(&all) && self.is_down_after(&newest) {
+            MAX_STOPPED_RUN
+        } else {
+            max_pause(&all).min(last.max_duration())
         };
-        let max_age =
-            if is_counted && is_down { MAX_STOPPED_RUN } else { max_pause(&all).min(last.max_duration()) };
-        let goes_on = time_between(newest.ended_at, self.read_at) < max_age;
-        (runs.len() as u64 >= min_runs && goes_on && (last.is_ready || !newest.is_ready)).then_some(runs)
+        if time_between(newest.ended_at, self.read_at) >= max_age {
+            return None;
+        }
+        Some(runs)
+    }
+
+    /// Returns the runs in the log, the oldest first.
+    fn all_runs(&self) -> Option<Vec<EtcdRun>> {
+        // The etcd inside another program logs no signal.
+        let is_embedded = self.input.view.installation().row().embedded_in.is_some();
+        let silent_end = if is_embedded { RunEnd::Stopped } else { RunEnd::Killed };
+        let mut runs = runs_of(self.report, silent_end);
+        // A process that starts refuses connections too. One that was ready has ended.
+        if runs.last()?.is_ready && self.member.is_some_and(|m| m.state == MemberState::Refused) {
+            finish_last(&mut runs, self.report.last_line_at?, silent_end);
+        }
+        Some(runs)
+    }
+
+    fn min_runs(&self, all: &[EtcdRun], last: &EtcdRun, newest: &EtcdRun) -> u64 {
+        let is_down = self.is_down_after(newest);
+        // After a planned stop, the kubelet starts etcd again at once.
+        let is_planned =
+            last.end == Some(RunEnd::Stopped) && time_between(last.ended_at, newest.started_at) < MIN_BACKOFF;
+        if self.is_counted_by_kubelet(all) && (is_down || !is_planned) {
+            return 1;
+        }
+        let is_named_log = self.member.is_none();
+        if is_named_log && is_down && all.len() == 2 {
+            return 2;
+        }
+        MIN_RUNS
+    }
+
+    /// The kubelet keeps only the logs of the last two runs, and counts the restarts.
+    fn is_counted_by_kubelet(&self, all: &[EtcdRun]) -> bool {
+        all.len() <= 2 && self.report.restarts >= Some(MIN_RUNS)
+    }
+
+    fn is_down_after(&self, newest: &EtcdRun) -> bool {
+        newest.end.is_some() && !self.is_healthy()
+    }
+
+    fn is_excused(&self, run: &EtcdRun) -> bool {
+        self.input.history.has_maintenance_at(run.ended_at)
+            || self.restored_at().is_some_and(|at| run.started_at <= at)
     }
 
     /// A restore stops etcd, and the kubelet may count that as a restart.
@@ -154,7 +207,7 @@ impl JudgedLog<'_> {
         Some(etcd.restores.last.as_ref()?.at)
     }
 
-    /// A log does not say who has sent a signal. It may be an operator who tries settings, or a restore.
+    /// A log does not name the sender of a signal. It may be an operator who tries settings, or a restore.
     fn may_be_manual(&self, runs: &[EtcdRun]) -> bool {
         runs.len() <= MAX_QUICK_RESTARTS
             && runs.iter().all(|run| run.is_ready && run.end == Some(RunEnd::Stopped))
@@ -167,18 +220,30 @@ impl JudgedLog<'_> {
         if self.is_healthy() {
             return !last.is_ready;
         }
-        let mut groups =
-            self.report.warnings.iter().filter(|group| group.total.last_at >= Some(last.started_at));
-        let lacks_quorum =
-            self.report.has_leader != Some(true) && groups.any(|group| group.cause.is_some_and(is_lost_peer));
-        let exit = self.report.exit_error.as_ref().and_then(|error| error.known);
-        let has_failed = last.end == Some(RunEnd::Failed) || self.is_out_of_memory(last) || lacks_quorum;
-        has_failed && !last.is_ready
-            || self.report.exit_error.is_some() && last.end != Some(RunEnd::Failed)
-            || self.report.join_error.is_some()
-            || exit.is_some_and(|cause| cause.row().remedy.needs_new_data())
+        let has_failed = last.end == Some(RunEnd::Failed);
+        // The process did not get through its start.
+        if !last.is_ready && (has_failed || self.is_out_of_memory(last) || self.has_lacked_quorum(last)) {
+            return true;
+        }
+        if let Some(error) = &self.report.exit_error {
+            // The runs of the loop did not end with this error, so it is a new problem.
+            if !has_failed {
+                return true;
+            }
+            if error.known.is_some_and(|cause| cause.row().remedy.needs_new_data()) {
+                return true;
+            }
+        }
+        self.report.join_error.is_some()
             || self.installation().is_manifest_moved
-            || member_down::needs_repair(self.input)
+            || member_down::needs_repair(self.input.view)
+    }
+
+    /// Returns whether the member has no leader, and has warned about a lost peer since the start of `run`.
+    fn has_lacked_quorum(&self, run: &EtcdRun) -> bool {
+        let mut warnings =
+            self.report.warnings.iter().filter(|group| group.total.last_at >= Some(run.started_at));
+        self.report.has_leader != Some(true) && warnings.any(|group| group.cause.is_some_and(is_lost_peer))
     }
 
     fn pod(&self) -> Option<&PodReport> {
@@ -189,82 +254,102 @@ impl JudgedLog<'_> {
     fn is_out_of_memory(&self, last: &EtcdRun) -> bool {
         let inspected = self.input.view.local_etcd.as_ref().and_then(|etcd| etcd.obstacles.oom_kills);
         let followed = self.member.and_then(|m| self.input.view.known_log(m)?.oom_kills);
-        inspected.into_iter().chain(followed).any(|kills| kills.last_at >= last.started_at)
-            || self
-                .pod()
-                .and_then(|pod| pod.last_exit.as_ref())
-                .is_some_and(|exit| exit.reason.raw() == "OOMKilled")
+        if inspected.into_iter().chain(followed).any(|kills| kills.last_at >= last.started_at) {
+            return true;
+        }
+        let exit_of_pod = self.pod().and_then(|pod| pod.last_exit.as_ref());
+        exit_of_pod.is_some_and(|exit| exit.reason.raw() == "OOMKilled")
+    }
+
+    fn is_oom_killed(&self, last: &EtcdRun) -> bool {
+        last.end == Some(RunEnd::Killed) && self.is_out_of_memory(last)
     }
 
     /// Returns the words that follow the name of the member, and the next step.
     fn explain_loop(&self, last: &EtcdRun) -> (String, NextStep) {
+        if last.end == Some(RunEnd::Failed) {
+            return self.explain_failures();
+        }
+        if self.is_oom_killed(last) {
+            let limit = self.member.and_then(|m| self.input.view.known_host(m)?.memory_limit.ok()?);
+            let limit = limit.map(|limit| format!(" (memory limit {limit})")).unwrap_or_default();
+            return (format!("is OOM-killed repeatedly{limit}"), self.advise(Cause::OutOfMemory));
+        }
         let installation = self.installation();
         let find_stopper = installation.steps(installation.row().find_stopper, &[]);
-        let failure = self.report.last_failure.as_ref().and_then(|error| error.known);
-        match (last.end, failure.filter(|cause| *cause != Cause::Internal)) {
-            (Some(RunEnd::Failed), Some(cause)) => {
-                (format!("exits repeatedly: {}", cause.row().text), self.advise(cause))
+        if !last.is_ready {
+            return ("is stopped repeatedly before it is ready".into(), find_stopper);
+        }
+        if last.end == Some(RunEnd::Killed) {
+            let next = NextStep::shell("look for the OOM killer", "dmesg")
+                .then("continue only if etcd was not OOM-killed")
+                .then(find_stopper);
+            return ("is killed repeatedly".into(), next);
+        }
+        ("is stopped by a signal repeatedly".into(), find_stopper)
+    }
+
+    fn explain_failures(&self) -> (String, NextStep) {
+        match self.report.last_failure.as_ref().and_then(|error| error.known) {
+            None | Some(Cause::Internal) => {
+                let next =
+                    self.installation().log_advice().only_if("because etcdtop does not know the error");
+                ("crashes repeatedly".into(), next)
             }
-            (Some(RunEnd::Failed), None) => (
-                "crashes repeatedly".into(),
-                installation.log_advice().only_if("because etcdtop does not know the error"),
-            ),
-            (Some(RunEnd::Killed), _) if self.is_out_of_memory(last) => {
-                let limit = self.member.and_then(|m| self.input.view.known_host(m)?.memory_limit.ok()?);
-                let limit = limit.map(|limit| format!(" (memory limit {limit})")).unwrap_or_default();
-                (format!("is OOM-killed repeatedly{limit}"), self.advise(Cause::OutOfMemory))
-            }
-            _ if !last.is_ready => ("is stopped repeatedly before it is ready".into(), find_stopper),
-            (Some(RunEnd::Killed), _) => (
-                "is killed repeatedly".into(),
-                NextStep::shell("look for the OOM killer", "dmesg")
-                    .then("continue only if etcd was not OOM-killed")
-                    .then(find_stopper),
-            ),
-            _ => ("is stopped by a signal repeatedly".into(), find_stopper),
+            Some(cause) => (format!("exits repeatedly: {}", cause.row().text), self.advise(cause)),
         }
     }
 }
 
 fn restart_loops(input: &Evidence<'_>, found: &mut FindingCollector) {
     for log in JudgedLog::all(input) {
-        let Some(runs) = log.find_loop().filter(|runs| !log.has_deeper_cause(&runs[0])) else { continue };
-        let (text, next) = log.explain_loop(&runs[0]);
-        let count = log.report.restarts.unwrap_or_default().max(runs.len() as u64);
-        let line = sentence!(
-            "{} {text} ({count} times, last after {})",
-            log.named_member(),
-            age(runs[0].duration())
-        );
-        let severity = if log.may_be_manual(&runs) { Severity::Note } else { Severity::Warning };
-        let f = found.add_from_log(&log, severity, line, next);
-        f.measurement =
-            Some(Measurement::from_count(count, (count >= MIN_RUNS).then_some(MIN_RUNS), Unit::Events));
-        for run in runs.iter().take(3) {
-            f.add_evidence(format!("started at {:.0}, ran for {}", run.started_at, age(run.duration())));
-        }
-        let mut groups = log.report.warnings.iter();
-        let of_supervisor =
-            groups.find(|group| matches!(group.cause, Some(Cause::Killed | Cause::StartTimesOut)));
-        f.extend_evidence(of_supervisor.map(|group| format!("{}: {}", group.total, group.quote)));
-        if runs[0].end == Some(RunEnd::Killed) && log.is_out_of_memory(&runs[0]) {
-            f.cause = Some(Cause::OutOfMemory);
-        } else if runs[0].end == Some(RunEnd::Failed)
-            && let Some(error) = &log.report.last_failure
+        if let Some(runs) = log.find_loop()
+            && !log.has_deeper_cause(&runs[0])
         {
-            f.cause = error.known.filter(|cause| *cause != Cause::Internal);
-            f.add_evidence(format!("last error: {}", error.quote));
-            add_last_errors(&log, f);
+            report_loop(&log, &runs, found);
         }
-        let installation = log.installation();
-        if log.member.is_some_and(|m| m.state == MemberState::Refused && !m.is_in_pod())
-            && installation.row().check_kubelet.is_none()
-        {
-            f.next = f.next.clone().then(installation.start_advice().only_if("if it stays down"));
-        }
-        f.extend_evidence(
-            log.pod().iter().flat_map(|pod| &pod.events).map(|event| format!("event: {event}")),
-        );
+    }
+}
+
+fn report_loop(log: &JudgedLog<'_>, runs: &[EtcdRun], found: &mut FindingCollector) {
+    let last = &runs[0];
+    let (text, next) = log.explain_loop(last);
+    let count = log.report.restarts.unwrap_or_default().max(runs.len() as u64);
+    let line =
+        sentence!("{} {text} ({count} times, last after {})", log.named_member(), age(last.duration()));
+    let severity = if log.may_be_manual(runs) { Severity::Note } else { Severity::Warning };
+    let f = found.add_from_log(log, severity, line, next);
+    let limit = if count >= MIN_RUNS { Some(MIN_RUNS) } else { None };
+    f.measurement = Some(Measurement::from_count(count, limit, Unit::Events));
+
+    for run in runs.iter().take(3) {
+        f.add_evidence(format!("started at {:.0}, ran for {}", run.started_at, age(run.duration())));
+    }
+    let mut warnings = log.report.warnings.iter();
+    let of_supervisor =
+        warnings.find(|group| matches!(group.cause, Some(Cause::Killed | Cause::StartTimesOut)));
+    if let Some(group) = of_supervisor {
+        f.add_evidence(format!("{}: {}", group.total, group.quote));
+    }
+    if log.is_oom_killed(last) {
+        f.cause = Some(Cause::OutOfMemory);
+    } else if last.end == Some(RunEnd::Failed)
+        && let Some(error) = &log.report.last_failure
+    {
+        f.cause = error.known.filter(|cause| *cause != Cause::Internal);
+        f.add_evidence(format!("last error: {}", error.quote));
+        add_last_errors(log, f);
+    }
+
+    // A kubelet starts the member again. Another supervisor may have given up.
+    let installation = log.installation();
+    if log.member.is_some_and(|m| m.state == MemberState::Refused && !m.is_in_pod())
+        && installation.row().check_kubelet.is_none()
+    {
+        f.next = f.next.clone().then(installation.start_advice().only_if("if it stays down"));
+    }
+    if let Some(pod) = log.pod() {
+        f.extend_evidence(pod.events.iter().map(|event| format!("event: {event}")));
     }
 }
 

@@ -1,4 +1,15 @@
 //! Fits the advice for an etcd that does not start to the files of its host.
+//!
+//! A logged error has general advice. The host can make it exact:
+//! - For a permission error, it names the file that the user of etcd may not use.
+//! - For a missing file, it shows that the host has the file, and that the container does not mount it.
+//! - For a full disk, it shows that inodes are lacking, or that a restore has left a directory there.
+//!
+//! The error can also be of an earlier run. If etcd has a process again, and the disk has space or no other
+//! process has the port or the lock, the first step is to wait for that process.
+//!
+//! Example: the log says "no space left on device", the disk now has 5 GiB free, and a new etcd is starting.
+//! The steps are: diagnose again in 10 s, and free space only if the error stays.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -9,6 +20,7 @@ use crate::advice::next_step::{FixedStep, Means, NextStep};
 use crate::model::endpoint::Address;
 use crate::model::host::WAL_SEGMENT;
 use crate::model::host::local_etcd::{DeniedFile, LocalEtcd};
+use crate::model::host::settings::place::SettingPlace;
 use crate::model::log::{Cause, LogError};
 use crate::model::text::quoted_path;
 use crate::model::{ClusterView, Endpoint, Sentence, UntrustedText, sentence};
@@ -17,29 +29,33 @@ const FREE_INODES: &str =
     "delete small files on that disk, but none in the data directory: it has no free inode";
 pub const DIAGNOSE_AGAIN: &[FixedStep] = &[FixedStep::etcdtop("diagnose again", "diagnose")];
 
-/// Returns the cause and the next step. etcd 3.4 leaves the error of the system out of some messages.
-/// Without an error, the next start will have it.
-pub fn describe_denied_file(etcd: &LocalEtcd, error: Option<&LogError>) -> Option<(String, NextStep)> {
-    let file = etcd.obstacles.denied_file.as_ref()?;
-    let DeniedFile { user, path, owner, mode, .. } = file;
-    let is_cause = error.is_none_or(|error| match error.known {
+/// Returns whether `file` explains a logged error.
+pub fn is_about_denied_file(error: &LogError, file: &DeniedFile) -> bool {
+    match error.known {
         Some(Cause::NoPermission | Cause::FileError) => true,
-        None | Some(Cause::SuspectData) => error.quote.raw().contains(path.raw().trim_matches('\'')),
+        // etcd 3.4 leaves the error of the system out of some messages, so the path has to match.
+        None | Some(Cause::SuspectData) => error.quote.raw().contains(file.path.raw().trim_matches('\'')),
         Some(_) => false,
-    });
-    let text = format!("its user {user} has no permission for {path} (owner {owner}, mode {mode:o})");
-    is_cause.then(|| (text, file.advice().then(etcd.installation.start_advice())))
+    }
 }
 
+/// Returns the cause and the next step.
+pub fn describe_denied_file(etcd: &LocalEtcd, file: &DeniedFile) -> (String, NextStep) {
+    let DeniedFile { user, path, owner, mode, .. } = file;
+    let text = format!("its user {user} has no permission for {path} (owner {owner}, mode {mode:o})");
+    (text, file.advice().then(etcd.installation.start_advice()))
+}
+
+/// Returns the cause and the next step.
 /// The image can have a file too, so only the log proves that one is missing.
 pub fn describe_unmounted_file(etcd: &LocalEtcd, error: &LogError) -> Option<(String, NextStep)> {
     let files = &etcd.obstacles.unmounted_files;
     let file =
         files.iter().find(|f| error.quote.raw().contains(&format!(" {}: no such file", f.path.display())))?;
-    let problem = file.mount.as_ref().map_or_else(
-        || "does not mount it".into(),
-        |(source, destination)| format!("has {} at {}", quoted_path(source), quoted_path(destination)),
-    );
+    let problem = match &file.mount {
+        Some((source, destination)) => format!("has {} at {}", quoted_path(source), quoted_path(destination)),
+        None => "does not mount it".into(),
+    };
     let text = format!("{} is on the host, but its container {problem}", quoted_path(&file.path));
     Some((text, etcd.installation.mount_advice(files)))
 }
@@ -51,14 +67,8 @@ pub fn ask_other_hosts(view: &ClusterView, etcd: &LocalEtcd) -> Option<NextStep>
         return None;
     }
     let own = only.endpoint.as_ref()?;
-    let Address::Tcp { port, .. } = own.address() else { return None };
-    let scheme = if own.raw().starts_with("https://") { "https://" } else { "" };
     let peers = etcd.peering.initial_urls.iter().filter(|url| !etcd.peer_urls.contains(url));
-    let others = peers.filter_map(|url| {
-        let (host, _) = url.raw().split_once("://")?.1.rsplit_once(':')?;
-        Endpoint::parse(&format!("{scheme}{host}:{port}")).ok().filter(|url| !url.is_loopback())
-    });
-    let others = others.unique_by(ToString::to_string).join(",");
+    let others = peers.filter_map(|url| guess_client_url(url, own)).unique_by(ToString::to_string).join(",");
     if others.is_empty() {
         return None;
     }
@@ -68,21 +78,24 @@ pub fn ask_other_hosts(view: &ClusterView, etcd: &LocalEtcd) -> Option<NextStep>
     ))
 }
 
+/// Returns the host of `peer_url`, with the scheme and the port of `own`. `None` for a loopback address.
+fn guess_client_url(peer_url: &UntrustedText, own: &Endpoint) -> Option<Endpoint> {
+    let Address::Tcp { port, .. } = own.address() else { return None };
+    let scheme = if own.raw().starts_with("https://") { "https://" } else { "" };
+    let (_, address) = peer_url.raw().split_once("://")?;
+    let (host, _) = address.rsplit_once(':')?;
+    Endpoint::parse(&format!("{scheme}{host}:{port}")).ok().filter(|url| !url.is_loopback())
+}
+
 /// Adapts the general advice for a logged error.
-/// The error can be of an earlier run, and the user may have repaired its cause since.
-pub fn fit_to_host(advice: NextStep, etcd: &LocalEtcd, cause: Cause) -> NextStep {
-    let (advice, may_be_repaired) = match cause {
-        Cause::DiskFull if etcd.storage.lacks_inodes => (FREE_INODES.into(), false),
-        Cause::DiskFull => (
-            etcd.advise_on_restore_directory().unwrap_or(advice),
-            etcd.storage.disk_free >= Some(WAL_SEGMENT),
-        ),
-        // The program that has the port or the lock now may be the new etcd.
-        Cause::PortInUse | Cause::DataInUse => (advice, etcd.obstacles.blocker.is_none()),
-        Cause::QuotaFull => (etcd.installation.no_space_exit_advice().unwrap_or(advice), false),
-        _ => (advice, false),
+pub fn fit_to_host(general: NextStep, etcd: &LocalEtcd, cause: Cause) -> NextStep {
+    let advice = match cause {
+        Cause::DiskFull if etcd.storage.lacks_inodes => FREE_INODES.into(),
+        Cause::DiskFull => etcd.advise_on_restore_directory().unwrap_or(general),
+        Cause::QuotaFull => etcd.installation.no_space_exit_advice().unwrap_or(general),
+        _ => general,
     };
-    if may_be_repaired && etcd.has_process() {
+    if etcd.has_process() && may_be_repaired(etcd, cause) {
         return advice
             .after("continue only if the error stays")
             .after("a new etcd is starting: run diagnose again in 10 s");
@@ -90,26 +103,47 @@ pub fn fit_to_host(advice: NextStep, etcd: &LocalEtcd, cause: Cause) -> NextStep
     advice
 }
 
+/// Returns whether the host no longer shows the cause of a logged error.
+fn may_be_repaired(etcd: &LocalEtcd, cause: Cause) -> bool {
+    match cause {
+        Cause::DiskFull => {
+            !etcd.storage.lacks_inodes && etcd.storage.disk_free.is_some_and(|free| free >= WAL_SEGMENT)
+        }
+        // The program that has the port or the lock now may be the new etcd.
+        Cause::PortInUse | Cause::DataInUse => etcd.obstacles.blocker.is_none(),
+        _ => false,
+    }
+}
+
 /// Returns the files with the flags, for an error that names no flag.
 pub fn describe_setting_files(etcd: &LocalEtcd) -> Option<Sentence> {
     let files = etcd.settings.files.places.iter().filter_map(|place| place.file.as_ref()).unique().join(", ");
-    (!files.is_empty()).then(|| sentence!("its settings are in {files}"))
+    if files.is_empty() {
+        return None;
+    }
+    Some(sentence!("its settings are in {files}"))
 }
 
 /// Returns the settings whose name, path or address is in an error.
 pub fn settings_in_error(etcd: &LocalEtcd, error: &LogError) -> Vec<String> {
-    let named = etcd.settings.files.places.iter().filter(|place| {
-        let value = place.value.as_ref().map_or("", UntrustedText::raw);
-        error.words().any(|word| match word.strip_prefix('-') {
-            Some(flag) => flag.trim_start_matches('-') == place.name,
-            None if value.starts_with('/') && Path::new(word).starts_with(value) => true,
-            None if word.parse::<SocketAddr>().is_ok() => {
-                place.name.starts_with("listen-") && value.split(',').any(|url| url.ends_with(word))
-            }
-            None => word.starts_with("ETCD_") && word == place.spelling.raw(),
-        })
-    });
+    let places = etcd.settings.files.places.iter();
+    let named = places.filter(|place| error.words().any(|word| refers_to(word, place)));
     named.map(|place| place.name.clone()).collect()
+}
+
+/// Returns whether `word` is the flag of a setting, a path below its value, its listen address, or its variable.
+fn refers_to(word: &str, place: &SettingPlace) -> bool {
+    if word.starts_with('-') {
+        return word.trim_start_matches('-') == place.name;
+    }
+    let value = place.value.as_ref().map_or("", UntrustedText::raw);
+    if value.starts_with('/') && Path::new(word).starts_with(value) {
+        return true;
+    }
+    if word.parse::<SocketAddr>().is_ok() {
+        return place.name.starts_with("listen-") && value.split(',').any(|url| url.ends_with(word));
+    }
+    word.starts_with("ETCD_") && word == place.spelling.raw()
 }
 
 #[cfg(test)]

@@ -64,7 +64,7 @@ pub fn describe_peer_problem(
     if !is_waiting || view.member_count() == 1 {
         return None;
     }
-    // `local/member_down.rs` finds a missing address, also for a distribution.
+    // `local/member_down/joining.rs` finds a missing address, also for a distribution.
     let mut problems =
         etcd.settings.tls_problems.iter().filter(|(_, problem)| {
             !matches!(problem, TlsProblem::MissingHost(_) | TlsProblem::ForbiddenName)

@@ -1,0 +1,30 @@
+//! The result of the search for a cause.
+
+use crate::advice::next_step::NextStep;
+use crate::model::Sentence;
+use crate::model::log::Cause;
+
+/// The reason that the member of this host does not serve, and its repair.
+pub(super) struct LocalCause {
+    /// The text follows the name of the member.
+    pub(super) text: Sentence,
+    pub(super) next: NextStep,
+    /// Set if the host shows another cause than the log.
+    pub(super) known: Option<Cause>,
+    /// The names of the settings that the user has to look at.
+    pub(super) settings: Vec<String>,
+}
+
+impl LocalCause {
+    pub(super) fn new(text: impl Into<Sentence>, next: impl Into<NextStep>) -> Self {
+        Self { text: text.into(), next: next.into(), known: None, settings: Vec::new() }
+    }
+
+    pub(super) fn with_known(self, cause: Cause) -> Self {
+        Self { known: Some(cause), ..self }
+    }
+
+    pub(super) fn with_settings(self, names: &[&str]) -> Self {
+        Self { settings: names.iter().map(ToString::to_string).collect(), ..self }
+    }
+}
