@@ -35,6 +35,7 @@ use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::peer_link::PeerLink;
 use crate::model::host::peer_probe::{PeerProbe, PortState};
 use crate::model::host::pods::{KubeContext, PodReport};
+use crate::model::host::repair::RepairEvidence;
 use crate::model::installation::InstallationKind;
 use crate::model::metrics::totals::ClusterTotals;
 use crate::model::{
@@ -150,12 +151,16 @@ impl LocalOptions {
         if found != InstallationKind::Unknown {
             return found;
         }
-        let names = view.members.iter().map(|m| m.name.raw()).filter(|name| !name.is_empty()).collect_vec();
-        match self.remembered_kind {
-            Some(known) if known.applies_to(view) => known.kind,
-            _ if !names.is_empty() && names.into_iter().all(is_name_of_talos) => InstallationKind::Talos,
-            _ => InstallationKind::default(),
+        if let Some(known) = self.remembered_kind
+            && known.applies_to(view)
+        {
+            return known.kind;
         }
+        let names = view.members.iter().map(|m| m.name.raw()).filter(|name| !name.is_empty()).collect_vec();
+        if !names.is_empty() && names.into_iter().all(is_name_of_talos) {
+            return InstallationKind::Talos;
+        }
+        InstallationKind::default()
     }
 }
 
@@ -282,68 +287,95 @@ impl LocalPoller {
             let urls: Vec<_> =
                 view.members.iter().filter(|m| m.is_voter()).map(|m| m.peer_urls.clone()).collect();
             let before = std::mem::replace(&mut self.evidence().peer_urls, urls.clone());
-            is_due |= !before.is_empty() && before != urls || !self.evidence().closed_peer_urls.is_empty();
-            if std::mem::take(&mut is_due) {
+            let has_changed = !before.is_empty() && before != urls;
+            let has_closed_url = !self.evidence().closed_peer_urls.is_empty();
+            if is_due || has_changed || has_closed_url {
                 self.probe_peer_urls(&view).await;
             }
+            is_due = false;
             sleep(PROBLEM_INTERVAL).await;
         }
     }
 
     pub(super) async fn inspect(&self, evidence: Arc<ClusterEvidence>) {
-        let is_found_here = self.options.is_found_here;
         // The etcd of this host is not the cluster of the kubeconfig, even if it has one of its URLs.
         if let Some(pods) = &evidence.connection.pods {
             let reports = report_pods(&pods.context, &evidence).await;
             self.evidence().pod_reports = reports;
             return;
         }
-        // Any endpoint on this host can be the published port of a container.
-        let may_be_container = evidence.members.iter().filter_map(|m| m.endpoint.as_ref()).any(is_here)
-            && may_have_containers(&HostFiles::this());
-        let mut probes = None;
-        let has_network_peers = evidence.members.iter().flat_map(|m| &m.peer_urls).any(is_remote);
-        if is_found_here || may_be_container || has_network_peers || evidence.is_unidentified() {
-            let own = evidence.members.iter().filter(|m| m.peer_urls.iter().any(has_own_address));
-            self.evidence().members_at_own_address = own.filter_map(|m| m.id).collect();
-            let inspected = Arc::clone(&evidence);
-            let options = Arc::clone(&self.options);
-            let inspect =
-                self.data_reader.run(Duration::MAX, move |reader| options.inspect(&inspected, reader));
-            let found = unless_stalled(STALL_TIMEOUT, Box::pin(inspect)).await;
-            self.evidence().has_stalled = found.is_none();
-            self.evidence().lacks_etcd = is_found_here && IS_LINUX && matches!(found, Some(Some(None)));
-            let mut etcd = found.flatten().flatten();
-            if let Some(etcd) = &mut etcd {
-                etcd.installation.kind = self.options.kind_of(&evidence, etcd.installation.kind);
-                etcd.settings.peer_addresses = resolve_peer_url(&evidence, etcd).await;
-                let mut repair = etcd.repair.take();
-                let peer_check = async {
-                    let Some(repair) = &mut repair else { return };
-                    repair.own.setup.installation.kind = etcd.installation.kind;
-                    repair.merge_view(&evidence, etcd);
-                    self.options.peer_check.ask_peers(repair, etcd.peering.credentials.as_ref()).await;
-                    if evidence.has_only_stopped_member(etcd) {
-                        self.options.peer_check.ask_for_health(repair).await;
-                    }
-                    if !repair.own.has_quorum
-                        && let Some(dialer) = &self.dialer
-                    {
-                        compare_polled_members(repair, &evidence, dialer).await;
-                    }
-                };
-                probes = Some(tokio::join!(probe_peers(&evidence, Some(etcd)), peer_check).0);
-                etcd.repair = repair;
-            }
-            self.evidence().etcd = etcd.map(Arc::new);
-        }
-        let probes = match probes {
-            Some(probes) => probes,
-            None => probe_peers(&evidence, None).await,
+        let probes = if self.may_have_member(&evidence) {
+            self.inspect_member(&evidence).await
+        } else {
+            probe_peers(&evidence, None).await
         };
         self.evidence().peer_probes = probes;
         self.link_reader.forget_addresses();
         self.read_links(&evidence).await;
+    }
+
+    /// Returns whether a member of the polled cluster can be on this host.
+    fn may_have_member(&self, evidence: &ClusterEvidence) -> bool {
+        let has_network_peers = evidence.members.iter().flat_map(|m| &m.peer_urls).any(is_remote);
+        if self.options.is_found_here || has_network_peers || evidence.is_unidentified() {
+            return true;
+        }
+        // Any endpoint on this host can be the published port of a container.
+        evidence.members.iter().filter_map(|m| m.endpoint.as_ref()).any(is_here)
+            && may_have_containers(&HostFiles::this())
+    }
+
+    /// Stores the evidence about the member of this host, and returns the probes of the peer ports.
+    async fn inspect_member(&self, evidence: &Arc<ClusterEvidence>) -> Vec<PeerProbe> {
+        let own = evidence.members.iter().filter(|m| m.peer_urls.iter().any(has_own_address));
+        self.evidence().members_at_own_address = own.filter_map(|m| m.id).collect();
+        let Some(mut etcd) = self.read_host(evidence).await else {
+            self.evidence().etcd = None;
+            return probe_peers(evidence, None).await;
+        };
+        etcd.installation.kind = self.options.kind_of(evidence, etcd.installation.kind);
+        etcd.settings.peer_addresses = resolve_peer_url(evidence, &etcd).await;
+        let mut repair = etcd.repair.take();
+        let (probes, ()) = tokio::join!(
+            probe_peers(evidence, Some(&etcd)),
+            self.check_peers(evidence, &etcd, repair.as_mut())
+        );
+        etcd.repair = repair;
+        self.evidence().etcd = Some(Arc::new(etcd));
+        probes
+    }
+
+    /// Returns `None` if this host has no member, or if the reading has not ended.
+    async fn read_host(&self, evidence: &Arc<ClusterEvidence>) -> Option<LocalEtcd> {
+        let inspected = Arc::clone(evidence);
+        let options = Arc::clone(&self.options);
+        let inspect = self.data_reader.run(Duration::MAX, move |reader| options.inspect(&inspected, reader));
+        let outcome = unless_stalled(STALL_TIMEOUT, Box::pin(inspect)).await;
+        self.evidence().has_stalled = outcome.is_none();
+        let finished = outcome.flatten();
+        self.evidence().lacks_etcd = self.options.is_found_here && IS_LINUX && matches!(finished, Some(None));
+        finished.flatten()
+    }
+
+    /// Adds the state of the other members to the evidence for a repair.
+    async fn check_peers(
+        &self,
+        evidence: &ClusterEvidence,
+        etcd: &LocalEtcd,
+        repair: Option<&mut RepairEvidence>,
+    ) {
+        let Some(repair) = repair else { return };
+        repair.own.setup.installation.kind = etcd.installation.kind;
+        repair.merge_view(evidence, etcd);
+        self.options.peer_check.ask_peers(repair, etcd.peering.credentials.as_ref()).await;
+        if evidence.has_only_stopped_member(etcd) {
+            self.options.peer_check.ask_for_health(repair).await;
+        }
+        if !repair.own.has_quorum
+            && let Some(dialer) = &self.dialer
+        {
+            compare_polled_members(repair, evidence, dialer).await;
+        }
     }
 
     /// Uses the process that [`Self::inspect`] has found.
@@ -485,22 +517,33 @@ impl LocalPoller {
 
 /// Without a member list, the settings of this host have the names of the members.
 fn name_rows(view: &mut ClusterView, etcd: &LocalEtcd) {
+    if view.member_count() > 0 {
+        return;
+    }
     let entries = etcd.settings.settings.get("initial-cluster").unwrap_or_default().split(',');
     let peers = entries
         .filter_map(|entry| entry.trim().split_once('='))
         .filter_map(|(name, url)| Some((name, Endpoint::parse(url).ok()?)));
     let peers: Vec<_> = peers.filter(|(_, url)| !url.is_loopback()).collect();
-    let has_list = view.member_count() > 0;
-    for m in view.members.iter_mut().filter(|m| !has_list && m.name.is_empty()) {
-        let on_its_host =
-            peers.iter().filter(|(_, url)| m.endpoint.as_ref().is_some_and(|own| own.host() == url.host()));
-        let name = match on_its_host.map(|(name, _)| *name).all_equal_value() {
-            _ if m.has_endpoint_of(etcd) => etcd.name.raw(),
-            Ok(name) if peers.iter().filter(|(other, _)| *other == name).count() == 1 => name,
-            _ => continue,
-        };
-        m.distinct_name = Some(name.into());
+    for m in view.members.iter_mut().filter(|m| m.name.is_empty()) {
+        if m.has_endpoint_of(etcd) {
+            m.distinct_name = Some(etcd.name.raw().into());
+        } else if let Some(endpoint) = &m.endpoint
+            && let Some(name) = name_on_host(&peers, endpoint.host())
+        {
+            m.distinct_name = Some(name.into());
+        }
     }
+}
+
+/// Returns the name of the only peer on `host`, unless that name has several URLs.
+fn name_on_host<'a>(peers: &[(&'a str, Endpoint)], host: &str) -> Option<&'a str> {
+    let on_host = peers.iter().filter(|(_, url)| url.host() == host);
+    let name = on_host.map(|(name, _)| *name).all_equal_value().ok()?;
+    if peers.iter().filter(|(other, _)| *other == name).count() > 1 {
+        return None;
+    }
+    Some(name)
 }
 
 /// The member list has the name of a member only after it has joined.

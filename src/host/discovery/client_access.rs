@@ -3,6 +3,9 @@
 //! Settings that root has stored come first: a distribution, then the systemd unit and the files of packages.
 //! A process counts only if `trust.rs` confirms it.
 //! It can then add a missing URL, or TLS at the same address.
+//!
+//! Example: Debian's unit names only the data directory, and a script starts etcd with that directory and
+//! `--listen-client-urls=https://10.0.0.1:2379`. The process then gives the endpoint and the TLS files.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -200,8 +203,11 @@ impl Candidate {
     fn from_process(process: &HostProcess, warnings: &mut Vec<String>) -> Self {
         let installation = SettingsSource::from_process(process);
         let has_all_settings = installation.settings.is_ok() && process.has_readable_environment();
-        let candidate = Self::new(installation, warnings);
-        Self { url: candidate.url.or_else(|| has_all_settings.then(|| DEFAULT_ENDPOINT.into())), ..candidate }
+        let mut candidate = Self::new(installation, warnings);
+        if candidate.url.is_none() && has_all_settings {
+            candidate.url = Some(DEFAULT_ENDPOINT.into());
+        }
+        candidate
     }
 
     fn data_dir(&self) -> Option<&str> {
@@ -209,9 +215,8 @@ impl Candidate {
     }
 
     fn has_other_address(&self, endpoint: &str) -> bool {
-        let [own, other] = [self.url.as_deref(), Some(endpoint)]
-            .map(|url| Endpoint::parse(&url?.replace("//localhost:", "//127.0.0.1:")).ok());
-        own.zip(other).is_some_and(|(own, other)| !own.same_address(&other))
+        let Some(own) = self.url.as_deref().and_then(parse_with_loopback_address) else { return false };
+        parse_with_loopback_address(endpoint).is_some_and(|other| !own.same_address(&other))
     }
 
     fn endpoint(&self) -> &str {
@@ -235,6 +240,10 @@ impl Candidate {
         let url = self.url.as_deref().unwrap_or("an unknown endpoint");
         printable(&format!("{} at {url}", self.label)).into_owned()
     }
+}
+
+fn parse_with_loopback_address(url: &str) -> Option<Endpoint> {
+    Endpoint::parse(&url.replace("//localhost:", "//127.0.0.1:")).ok()
 }
 
 /// Returns the best candidates. With more than one, nothing says which is meant.
@@ -266,8 +275,9 @@ fn usual_access(
             credentials.filter(|d| setup.is_none_or(|s| s.kind == kind || may_accept(host, s, d)));
         let mut access = accepted
             .find_map(|credentials| DistributionSearch { host, credentials, setup, processes }.access())?;
-        // Certificates alone can be those of a client.
-        access.set_kind(own_kind.or((!kind.row().can_inspect_host).then_some(kind)));
+        // Certificates alone can be those of a client. They decide only for a kind that shows nothing else.
+        let by_certificates = if kind.row().can_inspect_host { None } else { Some(kind) };
+        access.set_kind(own_kind.or(by_certificates));
         Some(access)
     })
 }

@@ -1,5 +1,9 @@
 //! Recognises the installations of this host by the paths in the table of installations.
 //! It needs no running etcd.
+//!
+//! A host can have the files of several installations. They are sorted by the evidence that each is in use:
+//! see `Usage`. For example, on a node of kubeadm that also has Debian's package of etcd with its default
+//! settings, the manifest comes first, even if only the etcd of the package runs.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
@@ -32,7 +36,7 @@ use crate::snapshot::{Snapshot, stored_members};
 const PEER_PORT: u16 = 2380;
 
 /// The evidence that an installation is in use, from strongest to weakest.
-/// Old data is no evidence: the real one may have lost its data.
+/// Old data is no evidence: the real installation may have lost its data.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Usage {
     RunningDistribution,
@@ -41,6 +45,7 @@ enum Usage {
     Distribution,
     EnabledService,
     MovedManifest,
+    /// A service that has no address in the network, or that neither runs nor is enabled.
     Package,
 }
 
@@ -48,20 +53,27 @@ impl Usage {
     fn read(host: &HostFiles, setup: &EtcdSetup) -> Self {
         let is_running =
             DataDir::from_setup(host, setup).is_some_and(|data| data.is_database_open().unwrap_or(false));
-        match setup.kind {
+        if setup.kind == InstallationKind::Systemd {
             // Debian enables and starts etcd when it installs the package.
-            InstallationKind::Systemd if !setup.has_network_address() => Self::Package,
-            InstallationKind::Systemd if is_running => Self::RunningService,
-            InstallationKind::Systemd
-                if is_unit_enabled(host, setup.unit.as_deref().unwrap_or(DEFAULT_UNIT)) =>
-            {
-                Self::EnabledService
+            if !setup.has_network_address() {
+                return Self::Package;
             }
-            InstallationKind::Systemd => Self::Package,
-            _ if setup.installation().is_manifest_moved => Self::MovedManifest,
-            _ if is_running => Self::RunningDistribution,
-            _ if setup.pod.is_some() => Self::ActiveManifest,
-            _ => Self::Distribution,
+            if is_running {
+                return Self::RunningService;
+            }
+            if is_unit_enabled(host, setup.unit.as_deref().unwrap_or(DEFAULT_UNIT)) {
+                return Self::EnabledService;
+            }
+            return Self::Package;
+        }
+        if setup.installation().is_manifest_moved {
+            Self::MovedManifest
+        } else if is_running {
+            Self::RunningDistribution
+        } else if setup.pod.is_some() {
+            Self::ActiveManifest
+        } else {
+            Self::Distribution
         }
     }
 }
@@ -148,7 +160,8 @@ fn launched_setup(host: &HostFiles, kind: InstallationKind) -> Option<EtcdSetup>
     let stored = launcher.config_file.map(|name| directory.join(name)).and_then(|path| {
         EtcdSettings::from_config_file(&path, &host.read(&path).ok()?).ok().filter(|s| !s.is_empty())
     });
-    if has_other_datastore(host, kind) || stored.is_none() && !host.exists(directory.join(launcher.marker)) {
+    let is_installed = stored.is_some() || host.exists(directory.join(launcher.marker));
+    if !is_installed || has_other_datastore(host, kind) {
         return None;
     }
     let mut settings = stored.unwrap_or_default();
@@ -262,7 +275,10 @@ fn urls_of_other_servers(host: &HostFiles, setup: &EtcdSetup) -> Vec<String> {
 /// Returns the manifest of the etcd with this data directory, if the user has moved it away.
 pub fn moved_manifest(host: &HostFiles, data: &DataDir) -> Option<PodManifest> {
     let setup = stored_setups(host).find(|setup| setup.installation().is_manifest_moved)?;
-    (resolve(&setup.path("data-dir")?) == data.path).then_some(setup.pod?)
+    if resolve(&setup.path("data-dir")?) != data.path {
+        return None;
+    }
+    setup.pod
 }
 
 /// Returns the IP addresses for which the first certificate of a file is valid.

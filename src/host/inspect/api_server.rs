@@ -1,4 +1,12 @@
 //! Compares the settings of the API server on this host with what etcd listens on and trusts.
+//!
+//! Only the URLs of `--etcd-servers` that lead to this host are checked. The first problem is reported:
+//! 1. No process listens at the URL.
+//! 2. etcd listens there with the other scheme.
+//! 3. With TLS: the API server has no certificate, a file is missing, or the files do not fit together.
+//!
+//! Example: the API server has `https://127.0.0.1:2379`, and etcd listens at `http://127.0.0.1:2379`.
+//! That is problem 2.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -73,24 +81,33 @@ pub(super) fn api_server_report(
     if listeners.is_empty() {
         return None;
     }
-    let mut problems = urls.iter().filter(|url| is_local(url, &running.addresses)).filter_map(|url| {
-        let schemes: Vec<_> =
-            listeners.iter().filter(|own| covers(own, url)).map(Endpoint::transport).collect();
-        let problem = match url.transport() {
-            _ if schemes.is_empty() => (!has_listener(host, url)).then_some(ApiServerProblem::NoListener),
-            Transport::Tls if schemes.contains(&Transport::Tls) => {
-                handshake_problem(host, setup, &server, url)
-            }
-            scheme @ (Transport::Tls | Transport::Plain) if !schemes.contains(&scheme) => {
-                Some(ApiServerProblem::OtherScheme)
-            }
-            _ => None,
-        };
-        Some((url.clone(), problem?))
-    });
+    let local_urls = urls.iter().filter(|url| is_local(url, &running.addresses));
+    let mut problems =
+        local_urls.filter_map(|url| Some((url.clone(), url_problem(host, setup, &server, &listeners, url)?)));
     let (url, problem) = problems.next()?;
     let has_other_url = problems.count() + 1 < urls.len();
     Some(ApiServerReport { source: server.source.into(), url, listeners, problem, has_other_url })
+}
+
+fn url_problem(
+    host: &HostFiles,
+    setup: &EtcdSetup,
+    server: &ApiServer,
+    listeners: &[Endpoint],
+    url: &Endpoint,
+) -> Option<ApiServerProblem> {
+    let schemes: Vec<_> = listeners.iter().filter(|own| covers(own, url)).map(Endpoint::transport).collect();
+    if schemes.is_empty() {
+        return if has_listener(host, url) { None } else { Some(ApiServerProblem::NoListener) };
+    }
+    let scheme = url.transport();
+    match scheme {
+        Transport::Tls | Transport::Plain if !schemes.contains(&scheme) => {
+            Some(ApiServerProblem::OtherScheme)
+        }
+        Transport::Tls => handshake_problem(host, setup, server, url),
+        _ => None,
+    }
 }
 
 /// A proxy or another etcd can serve the URL.
@@ -114,24 +131,34 @@ fn handshake_problem(
     if checks_clients && !server.has_certificate {
         return Some(ApiServerProblem::NoCertificate);
     }
-    let missing = FILE_FLAGS
-        .into_iter()
-        .zip(&server.files)
-        .find(|(_, path)| path.as_ref().is_some_and(|path| is_missing_file(host, path)));
-    let is_other_key = key.as_ref().is_some_and(|key| is_other_key(host, key, certificate.clone()));
-    let lacks_usage =
-        read_chain(host, certificate.clone()).first().is_some_and(|der| lacks_client_usage(der));
-    let lacks_name =
-        read_chain(host, setup.path("cert-file")).first().is_some_and(|der| lacks_host(der, url.host()));
-    let problems = [
-        missing.map(|(name, _)| (name, TlsProblem::MissingFile)),
-        is_other_key.then_some(("etcd-keyfile", TlsProblem::OtherKey)),
-        missing_issuer(host, "etcd-cafile", authority.clone(), setup.path("cert-file")),
-        missing_issuer(host, "trusted-ca-file", setup.path("trusted-ca-file"), certificate.clone()),
-        (checks_clients && lacks_usage).then_some(("etcd-certfile", TlsProblem::MissingClientUsage)),
-        lacks_name.then(|| ("cert-file", TlsProblem::MissingHost(url.host().into()))),
-    ];
-    problems.into_iter().flatten().next().map(|(name, problem)| ApiServerProblem::File(name, problem))
+    for (flag, path) in FILE_FLAGS.into_iter().zip(&server.files) {
+        if path.as_ref().is_some_and(|path| is_missing_file(host, path)) {
+            return Some(ApiServerProblem::File(flag, TlsProblem::MissingFile));
+        }
+    }
+    if key.as_ref().is_some_and(|key| is_other_key(host, key, certificate.clone())) {
+        return Some(ApiServerProblem::File("etcd-keyfile", TlsProblem::OtherKey));
+    }
+    // Each side must trust the certificate of the other.
+    let of_etcd = setup.path("cert-file");
+    if let Some((flag, problem)) = missing_issuer(host, "etcd-cafile", authority.clone(), of_etcd.clone()) {
+        return Some(ApiServerProblem::File(flag, problem));
+    }
+    let trusted_by_etcd = setup.path("trusted-ca-file");
+    if let Some((flag, problem)) =
+        missing_issuer(host, "trusted-ca-file", trusted_by_etcd, certificate.clone())
+    {
+        return Some(ApiServerProblem::File(flag, problem));
+    }
+    if checks_clients
+        && read_chain(host, certificate.clone()).first().is_some_and(|der| lacks_client_usage(der))
+    {
+        return Some(ApiServerProblem::File("etcd-certfile", TlsProblem::MissingClientUsage));
+    }
+    if read_chain(host, of_etcd).first().is_some_and(|der| lacks_host(der, url.host())) {
+        return Some(ApiServerProblem::File("cert-file", TlsProblem::MissingHost(url.host().into())));
+    }
+    None
 }
 
 fn is_local(url: &Endpoint, addresses: &[IpAddr]) -> bool {

@@ -156,10 +156,16 @@ pub(super) fn missing_issuer(
     certificate: Option<PathBuf>,
 ) -> Option<(&'static str, TlsProblem)> {
     let path = certificate.as_ref()?.display().to_string();
-    let (chain, authorities) = (read_chain(host, certificate), read_chain(host, ca_file));
-    let pairs = itertools::iproduct!(&authorities, &chain);
-    let is_trusted = pairs.map(|(ca, der)| ca == der || may_have_issued(ca, der)).max()?;
-    (!is_trusted).then(|| (ca_setting, TlsProblem::MissingIssuer(path.into())))
+    let chain = read_chain(host, certificate);
+    let authorities = read_chain(host, ca_file);
+    // A file that cannot be read proves nothing.
+    if chain.is_empty() || authorities.is_empty() {
+        return None;
+    }
+    if itertools::iproduct!(&authorities, &chain).any(|(ca, der)| ca == der || may_have_issued(ca, der)) {
+        return None;
+    }
+    Some((ca_setting, TlsProblem::MissingIssuer(path.into())))
 }
 
 /// Reads the first certificate of a file, which must be valid for `hosts`.
@@ -242,7 +248,10 @@ fn missing_host(der: &CertificateDer<'_>, urls: &[UntrustedText]) -> Option<Untr
     let urls: Vec<_> =
         urls.filter(|url| url.transport() == Transport::Tls && !url.is_default_client_url()).collect();
     let first = urls.first()?;
-    urls.iter().all(|url| lacks_host(der, url.host())).then(|| first.host().into())
+    if urls.iter().any(|url| !lacks_host(der, url.host())) {
+        return None;
+    }
+    Some(first.host().into())
 }
 
 #[cfg(test)]

@@ -1,4 +1,13 @@
 //! Finds the process that has a port or a lock of etcd.
+//!
+//! The log of the member must complain about a port or a lock, and a process must still have it. If that
+//! process is an etcd, it can be the member itself after a new start. So an etcd counts only if it is older
+//! than the last failure in the log, or, for the lock of the db, if a second etcd has the data open.
+//!
+//! Example: the log ends with "address already in use" at 10:00. An etcd that has had the port since 9:00 is
+//! the blocker. An etcd that has started at 10:01 is not.
+//!
+//! [`find_other_etcd`] covers a member that seems to respond, although no process has its db open.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -34,9 +43,11 @@ pub(super) fn find_blocker(host: &HostFiles, setup: &EtcdSetup, log: &LogReport)
     processes.retain(|p| p.pid != std::process::id());
     let files = locked_paths(host, setup);
     let (process, port) = if cause == Cause::PortInUse {
-        find_listener(host, setup, &processes).map(|(p, port)| (p, Some(port)))?
+        let (listener, port) = find_listener(host, setup, &processes)?;
+        (listener, Some(port))
     } else {
-        (processes.iter().find(|p| opened(p, &files).any(|file| has_lock(p, &file)))?, None)
+        let holder = processes.iter().find(|p| opened(p, &files).any(|file| has_lock(p, &file)))?;
+        (holder, None)
     };
     // The member itself has them if its newest start has succeeded, or if it still loads its db.
     let is_other = if cause == Cause::DbLocked {
@@ -47,7 +58,10 @@ pub(super) fn find_blocker(host: &HostFiles, setup: &EtcdSetup, log: &LogReport)
         let failure = log.events.iter().rfind(|(_, event)| *event == LogEvent::Failed);
         failure.is_some_and(|(at, _)| process.age() > time_between(*at, Timestamp::now()) + AGE_MARGIN)
     };
-    (is_other || !is_server_name(&process.name)).then(|| blocker(process, port, cause))
+    if is_server_name(&process.name) && !is_other {
+        return None;
+    }
+    Some(blocker(process, port, cause))
 }
 
 /// Returns the process at a port of `setup`, if no etcd uses the data of `setup`.
@@ -67,8 +81,10 @@ pub(super) fn find_other_etcd(
     processes.retain(|p| Some(p) != own.as_ref());
     let (process, port) = find_listener(host, setup, &processes)?;
     // Without one of these signs, the settings may be those of a package that is not in use.
-    let is_wanted = has_cluster_changed || read_setup_log(host, setup)?.cause() == Some(Cause::PortInUse);
-    is_wanted.then(|| blocker(process, Some(port), Cause::PortInUse))
+    if !has_cluster_changed && read_setup_log(host, setup)?.cause() != Some(Cause::PortInUse) {
+        return None;
+    }
+    Some(blocker(process, Some(port), Cause::PortInUse))
 }
 
 /// Returns whether the first etcd of this host exits because another process has its port.

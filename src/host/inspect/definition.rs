@@ -161,19 +161,27 @@ impl<'a> MemberDefinition<'a> {
         let mut files = Vec::new();
         for name in table::compared_names().filter(|name| name.ends_with("-file")) {
             let Some(path) = self.setup.path(name) else { continue };
-            let role = match name {
-                _ if self.is_generated() => FileRole::Generated,
-                "config-file" => FileRole::Config,
-                _ if name.ends_with("ca-file") => FileRole::Authority,
-                _ if name.ends_with("key-file") => FileRole::Key,
-                _ => FileRole::Certificate,
-            };
+            let role = self.role_of(name);
             let file = stat_file(self.host, &path, role);
             files.extend(file.filter(|file| file.changed_at.is_some() || self.needs_file_of(name)));
         }
         // One file can have several roles, and the first one counts.
         files.sort_by_key(|file| matches!(file.role, FileRole::Certificate | FileRole::Key));
         files
+    }
+
+    fn role_of(&self, setting: &str) -> FileRole {
+        if self.is_generated() {
+            FileRole::Generated
+        } else if setting == "config-file" {
+            FileRole::Config
+        } else if setting.ends_with("ca-file") {
+            FileRole::Authority
+        } else if setting.ends_with("key-file") {
+            FileRole::Key
+        } else {
+            FileRole::Certificate
+        }
     }
 
     /// Returns whether it matters that this host lacks the file of a setting.

@@ -1,4 +1,17 @@
 //! Decides whether the error of etcd's last exit still applies, and what it means for a repair.
+//!
+//! An error that asks for new data leads to a repair that replaces the data. So it is forgotten if it may be
+//! about other files than those that the member has now:
+//! - The member has a WAL, and its files have changed since the error, or the damaged db is gone.
+//! - The files are valid, and the error is older than 10 min or than the settings. "Already bootstrapped" is
+//!   forgotten at once, because etcd logs it only without a WAL.
+//! - The error says that the member was removed, but it joins again, without a WAL or with newer files.
+//!
+//! A permission error is forgotten if the files are valid, and the settings have changed since.
+//! An error that remains, and asks for new data, counts more than files that look valid.
+//!
+//! Example: etcd exits at 10:00 with a damaged db, and at 10:02 the user puts a good copy in its place.
+//! The error is forgotten, and the member counts as stopped.
 
 use std::fs::DirEntry;
 use std::os::unix::fs::MetadataExt;
@@ -56,16 +69,22 @@ pub(super) fn forget_error_of_former_files(log: &mut LogReport, files: &DataFile
     let failed_at = log.times_of(LogEvent::Failed).next_back();
     // Each start of a crash loop changes the files, but does not create them.
     let is_changed = is_later(files.changed_at, log.last_line_at) || is_later(files.created_at, failed_at);
-    if log.has_time_zone && is_changed || cause == Cause::DamagedDb && files.is_db_missing {
-        log.exit_error = None;
-        log.is_stopped = true;
+    let is_damaged_db_gone = cause == Cause::DamagedDb && files.is_db_missing;
+    // Without a time zone, the times of the log cannot be compared with those of the files.
+    if (log.has_time_zone && is_changed) || is_damaged_db_gone {
+        count_as_stopped(log);
     }
+}
+
+fn count_as_stopped(log: &mut LogReport) {
+    log.exit_error = None;
+    log.is_stopped = true;
 }
 
 /// Removes the error of a removed member that joins again, unless it still has its old data.
 pub(super) fn forget_removal(log: &mut LogReport, files: &DataFileTimes) {
     let Some(failed_at) = log.times_of(LogEvent::Failed).next_back() else { return };
-    let has_new_data = !files.has_wal || log.has_time_zone && files.created_at > Some(failed_at);
+    let has_new_data = !files.has_wal || (log.has_time_zone && files.created_at > Some(failed_at));
     if exit_cause(log) == Some(Cause::Removed) && has_new_data {
         log.exit_error = None;
     }
@@ -79,8 +98,8 @@ pub(super) fn exit_cause(log: &LogReport) -> Option<Cause> {
     log.exit_error.as_ref()?.known
 }
 
-/// Adds what only the recent log shows: the member was removed before its db had that, or its db is too
-/// old for its WAL.
+/// Adds two facts that only the recent log shows: the member was removed before its db had that, or its db
+/// is too old for its WAL.
 pub fn apply_logged_error(
     host: &HostFiles,
     setup: &EtcdSetup,
@@ -117,14 +136,15 @@ pub(super) fn forget_old_error(
         has_new_settings && known == Cause::NoPermission
     };
     if is_old && matches!(data, OwnData::Good(_)) {
-        log.exit_error = None;
-        log.is_stopped = true;
+        count_as_stopped(log);
     }
 }
 
 /// etcd finds problems that valid files do not show.
 pub(super) fn apply_exit_error(log: &LogReport, evidence: &mut RepairEvidence) {
-    evidence.own.is_running &= log.exit_error.is_none();
+    if log.exit_error.is_some() {
+        evidence.own.is_running = false;
+    }
     let Some(remedy) = exit_cause(log).map(|cause| &cause.row().remedy) else { return };
     if !remedy.needs_new_data() {
         return;

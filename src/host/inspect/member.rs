@@ -352,7 +352,10 @@ pub fn inspect_files(data_dir: Option<&Path>, wal_dir: Option<&Path>) -> io::Res
         if data.is_database_open().map_err(|e| with_path(&data.database(), &e))? {
             etcd.state = RunState::Running { pid: None, has_deleted_db: false };
         } else {
-            let wal = wal_dir.map_or(data.wal(), Path::to_owned);
+            let wal = match wal_dir {
+                Some(path) => path.to_owned(),
+                None => data.wal(),
+            };
             etcd.storage.report = Some(DataReader::default().read(&data.database(), &wal));
         }
         etcd.storage.data_dir = Some(data.path);

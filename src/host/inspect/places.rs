@@ -178,17 +178,26 @@ impl<'a> PlaceReader<'a> {
     }
 
     fn environment(&self) -> Variables {
-        match (self.process, &self.setup.container, &self.setup.pod, self.unit) {
-            (Some(process), ..) if process.has_readable_environment() => process.environment(),
-            (_, Some(container), ..) => container.environment(),
-            (_, _, Some(pod), _) => pod.environment(),
-            (.., Some(unit)) if unit.container_settings().is_some() => Variables::new(),
-            (.., Some(unit)) => {
-                let own = unit.environment().unwrap_or_default();
-                default_environment(self.host).into_iter().chain(own).collect()
-            }
-            (.., None) => self.files.iter().rev().flat_map(|file| parse_variables(&file.text)).collect(),
+        if let Some(process) = self.process
+            && process.has_readable_environment()
+        {
+            return process.environment();
         }
+        if let Some(container) = &self.setup.container {
+            return container.environment();
+        }
+        if let Some(pod) = &self.setup.pod {
+            return pod.environment();
+        }
+        let Some(unit) = self.unit else {
+            return self.files.iter().rev().flat_map(|file| parse_variables(&file.text)).collect();
+        };
+        // The variables of the unit do not reach its container.
+        if unit.container_settings().is_some() {
+            return Variables::new();
+        }
+        let own = unit.environment().unwrap_or_default();
+        default_environment(self.host).into_iter().chain(own).collect()
     }
 
     fn variables(&self) -> Vec<SettingPlace> {
@@ -199,10 +208,12 @@ impl<'a> PlaceReader<'a> {
         let of_systemd = of_systemd.into_iter().map(|path| SettingsFile::read(self.host, path)).collect_vec();
         let mut places = Vec::new();
         for name in VARIABLES {
+            let mut spellings = vec![name.to_owned()];
             // Go reads the variables of a proxy in lower case too, and the upper case wins.
-            let lower = name.ends_with("_PROXY").then(|| name.to_lowercase());
-            let spellings = [name.to_owned()].into_iter().chain(lower);
-            let mut set = spellings.filter_map(|spelling| environment.get_key_value(&spelling));
+            if name.ends_with("_PROXY") {
+                spellings.push(name.to_lowercase());
+            }
+            let mut set = spellings.iter().filter_map(|spelling| environment.get_key_value(spelling));
             let Some((spelling, value)) = set.find(|(_, value)| !value.is_empty()) else { continue };
             let mut files = self.files.iter().chain(&of_systemd);
             let file = files.find(|file| file.has_word(spelling) && file.text.contains(value));
@@ -218,8 +229,12 @@ impl<'a> PlaceReader<'a> {
 fn proxy_address(url: &str) -> Option<&str> {
     let after_credentials = url.rsplit('@').next()?;
     let address = after_credentials.rsplit("://").next()?.split(['/', '?', '#', ' ']).next()?;
-    let port = address.rsplit(']').next()?.split_once(':');
-    port.is_none_or(|(_, port)| port.parse::<u16>().is_ok()).then_some(address)
+    if let Some((_, port)) = address.rsplit(']').next()?.split_once(':')
+        && port.parse::<u16>().is_err()
+    {
+        return None;
+    }
+    Some(address)
 }
 
 #[cfg(test)]

@@ -1,4 +1,16 @@
 //! Chooses the etcd of this host that is a member of the polled cluster.
+//!
+//! A candidate fits if the view has a row for it. The first candidate that fits is chosen:
+//! 1. the stored settings of this host, those in use first
+//! 2. a container
+//! 3. a running process; if it belongs to a further unit, the settings of that unit
+//! 4. the further units of this host
+//! 5. if no member has responded: stored settings or a unit that should listen at a polled endpoint
+//! 6. a unit that is not active, and whose container is gone
+//! 7. the process that an earlier run of etcdtop has seen, if its row does not respond
+//!
+//! Example: a host has `etcd.service` and `etcd-events.service`, and the user polls the second one.
+//! The stored settings (1) have no row in it. The process of `etcd-events.service` has one (3).
 
 use itertools::Itertools;
 
@@ -51,8 +63,6 @@ pub(super) struct MemberSearch<'a> {
 }
 
 impl MemberSearch<'_> {
-    /// Tries the stored settings, the containers, the processes, the other units, the listen URLs, and last
-    /// the process of an earlier run.
     pub(super) fn find(
         &self,
         processes: &[HostProcess],
@@ -77,10 +87,14 @@ impl MemberSearch<'_> {
             // Only the stored settings can be compared with the process.
             return Some(of_units.find(|stored| stored.setup.unit == member.setup.unit).unwrap_or(member));
         }
-        let found =
-            of_units.next().or_else(|| self.find_by_endpoint()).or_else(|| self.find_removed_container());
-        if found.is_some() {
-            return found;
+        if let Some(member) = of_units.next() {
+            return Some(member);
+        }
+        if let Some(member) = self.find_by_endpoint() {
+            return Some(member);
+        }
+        if let Some(member) = self.find_removed_container() {
+            return Some(member);
         }
         HostMember::on_host(self.view, last_process?.to_setup(), self.is_found_here)
             .filter(|m| is_down(self.view, &m.etcd))
@@ -129,9 +143,9 @@ impl MemberSearch<'_> {
             if read_supervisor(self.host, &setup, self.view.at)?.state == UnitState::Active {
                 return None;
             }
-            let member = HostMember::new(self.view, setup, default.clone())
-                .or_else(|| self.at_endpoint(unit_setup(unit.name, settings)))?;
-            is_down(self.view, &member.etcd).then_some(member)
+            HostMember::new(self.view, setup, default.clone())
+                .or_else(|| self.at_endpoint(unit_setup(unit.name, settings)))
+                .filter(|member| is_down(self.view, &member.etcd))
         })
     }
 }

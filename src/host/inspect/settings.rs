@@ -44,8 +44,10 @@ fn member_settings(settings: &EtcdSettings, process: Option<&Path>) -> MemberSet
 impl HostProcess {
     /// Returns `None` unless all its settings can be read.
     fn complete_settings(&self) -> Option<EtcdSettings> {
-        let settings = self.etcd_settings().ok()?;
-        (self.name == "etcd" && self.has_readable_environment()).then_some(settings)
+        if self.name != "etcd" || !self.has_readable_environment() {
+            return None;
+        }
+        self.etcd_settings().ok()
     }
 
     pub(crate) fn member_settings(&self) -> Option<MemberSettings> {
@@ -74,14 +76,11 @@ pub(super) fn settings_report(
         return SettingsReport { files, ..SettingsReport::default() };
     }
     let is_on_host = setup.container.is_none();
-    let mut process = process.cloned();
-    if process.is_none() && is_on_host {
-        // A process is not found by its data directory after that setting has changed.
-        process = etcd_processes(host).into_iter().find(|p| {
-            EtcdSetup::from_process(p).is_some_and(|running| running.peer_urls().eq(setup.peer_urls()))
-        });
-    }
-    let network = is_on_host.then(|| host.path("/proc/self"));
+    let process = match process {
+        None if is_on_host => find_by_peer_urls(host, setup),
+        _ => process.cloned(),
+    };
+    let network = if is_on_host { Some(host.path("/proc/self")) } else { None };
     let running = process.as_ref().and_then(HostProcess::member_settings);
     let tls_problems = MemberTls { host, setup }.problems(row);
     let settings = running.unwrap_or_else(|| member_settings(&setup.settings, network.as_deref()));
@@ -98,6 +97,13 @@ pub(super) fn settings_report(
     }
     compare_files(host, setup, process.as_ref(), &mut report);
     report
+}
+
+/// A process is not found by its data directory after that setting has changed.
+fn find_by_peer_urls(host: &HostFiles, setup: &EtcdSetup) -> Option<HostProcess> {
+    etcd_processes(host).into_iter().find(|process| {
+        EtcdSetup::from_process(process).is_some_and(|running| running.peer_urls().eq(setup.peer_urls()))
+    })
 }
 
 /// Sets `files`, and `pending`, which follows from them.

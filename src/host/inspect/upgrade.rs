@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::host::files::HostFiles;
 use crate::host::process::procfs::{HostProcess, OpenFile};
 use crate::host::process::trust::HostTrust;
-use crate::host::settings::reader::parse_flags;
+use crate::host::settings::reader::{EtcdSettings, parse_flags};
 use crate::model::host::HostValue;
 use crate::model::version::flags::{FlagInUse, LocalMember, unsupported_flags};
 use crate::model::version::{MinorVersion, V3_6, V3_7};
@@ -27,17 +27,18 @@ fn flags_in_use(process: &HostProcess, from: MinorVersion, to: MinorVersion) -> 
     }
     let settings = process.etcd_settings().map_err(|_| "etcdtop cannot read its config file")?;
     let arguments = parse_flags(&process.command_line());
-    let in_use = unsupported_flags(from, to).into_iter().filter_map(|flag| {
+    let mut in_use = Vec::new();
+    for flag in unsupported_flags(from, to) {
         let argument = arguments.get(&flag.name).map(String::as_str);
-        let value = argument
-            .or_else(|| settings.get(&flag.name))
-            .or_else(|| settings.get(config_key(&flag.name)?))?;
+        let Some(value) = argument.or_else(|| setting_value(&settings, &flag.name)) else { continue };
+        if !flag.refuses(value) {
+            continue;
+        }
         // From a config file, etcd takes the feature gates, but not the settings for its v2 API.
         let is_read = !settings.has_config_file() || flag.name == "feature-gates";
-        let prevents_start = argument.is_some() || flag.value.is_some() && is_read;
-        flag.refuses(value).then_some(FlagInUse { flag, prevents_start })
-    });
-    let in_use: Vec<_> = in_use.collect();
+        let prevents_start = argument.is_some() || (flag.value.is_some() && is_read);
+        in_use.push(FlagInUse { flag, prevents_start });
+    }
     let has_settings = settings.has_config_file() || process.has_readable_environment();
     if in_use.is_empty() && !has_settings {
         return Err("etcdtop cannot read its environment: run as root");
@@ -45,9 +46,13 @@ fn flags_in_use(process: &HostProcess, from: MinorVersion, to: MinorVersion) -> 
     Ok(in_use)
 }
 
-/// Returns the key of a flag in a config file, if it has another name there.
-fn config_key(flag: &str) -> Option<&'static str> {
-    (flag == "experimental-snapshot-catchup-entries").then_some("experimental-snapshot-catch-up-entries")
+fn setting_value<'a>(settings: &'a EtcdSettings, flag: &str) -> Option<&'a str> {
+    let value = settings.get(flag);
+    // This flag has another name in a config file.
+    if value.is_none() && flag == "experimental-snapshot-catchup-entries" {
+        return settings.get("experimental-snapshot-catch-up-entries");
+    }
+    value
 }
 
 fn has_v2_entries(process: &HostProcess) -> Option<bool> {

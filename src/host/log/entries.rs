@@ -1,4 +1,8 @@
 //! Keeps the recent lines of a log in limited memory, with repeats folded.
+//!
+//! A line repeats an entry if it has the same level, message, error, peer and user, apart from values such as
+//! numbers, and follows it within a minute. Events have shorter limits. For example, 500 lines "apply request
+//! took too long" within 20 s take one entry, which shows the slowest of them.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -21,6 +25,8 @@ use crate::model::units::time_between;
 const MAX_ENTRIES_OF_LEVEL: usize = 150;
 /// A line that comes after a longer pause is not a repeat.
 const MAX_REPEAT_PAUSE: Duration = Duration::from_secs(60);
+const MAX_EVENT_PAUSE: Duration = Duration::from_secs(15);
+const MAX_CHANGE_PAUSE: Duration = Duration::from_secs(3);
 /// An entry with repeats moves to the end of the log after this time.
 const MOVE_INTERVAL: Duration = Duration::from_secs(30);
 const MAX_KEY_CHARS: usize = 100;
@@ -48,16 +54,20 @@ impl RecentEntries {
         let level = level_of(entry);
         // Each start and each new leader has its own row. Elections that fail must not hide the warnings.
         let is_change = level == EntryLevel::Event && meaning.change.is_some_and(|c| c != Change::Campaigns);
-        let max_pause = match level {
-            _ if is_change => Duration::from_secs(3),
-            EntryLevel::Event => Duration::from_secs(15),
-            _ => MAX_REPEAT_PAUSE,
+        let max_pause = if is_change {
+            MAX_CHANGE_PAUSE
+        } else if level == EntryLevel::Event {
+            MAX_EVENT_PAUSE
+        } else {
+            MAX_REPEAT_PAUSE
         };
         let mut hasher = DefaultHasher::new();
-        match meaning.pattern {
-            _ if is_change => line.message.hash(&mut hasher),
-            Some(pattern) => pattern.hash(&mut hasher),
-            None => without_values(&line.message, &mut self.buffer).hash(&mut hasher),
+        if is_change {
+            line.message.hash(&mut hasher);
+        } else if let Some(pattern) = meaning.pattern {
+            pattern.hash(&mut hasher);
+        } else {
+            without_values(&line.message, &mut self.buffer).hash(&mut hasher);
         }
         (level, values.peer, without_values(&values.error, &mut self.buffer)).hash(&mut hasher);
         (meaning.cause.map(<&str>::from), entry.is_own_call).hash(&mut hasher);
@@ -132,10 +142,14 @@ impl RecentEntries {
 }
 
 fn level_of(entry: &Entry<'_>) -> EntryLevel {
+    if entry.is_fatal() {
+        return EntryLevel::Fatal;
+    }
+    if entry.line.level == LogLevel::Warning {
+        return EntryLevel::Warning;
+    }
     let is_noise = entry.meaning.cause.is_some_and(|cause| cause.row().kind == CauseKind::Noise);
     match entry.meaning.change {
-        _ if entry.is_fatal() => EntryLevel::Fatal,
-        _ if entry.line.level == LogLevel::Warning => EntryLevel::Warning,
         Some(Change::Named | Change::Start(StartStage::Process)) => EntryLevel::Info,
         None if entry.meaning.cause.is_none() || is_noise => EntryLevel::Info,
         // etcd 3.4 under systemd writes no level.

@@ -286,8 +286,10 @@ impl LogFollower {
                 format!("{engine} logs {id:.12}")
             }
             LogSource::Journal(filter) => {
-                let since =
-                    since.map_or_else(|| "--boot".into(), |at| format!("--since=@{}", at.as_second()));
+                let since = match since {
+                    Some(at) => format!("--since=@{}", at.as_second()),
+                    None => "--boot".into(),
+                };
                 self.tail.push_timed(&journal(&[&since, filter])?);
                 "journald".into()
             }

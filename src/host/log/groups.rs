@@ -1,4 +1,7 @@
 //! Counts warnings in a limited number of groups, and makes their texts safe to show.
+//!
+//! Lines share a group if they have the same cause, peer and message, apart from its values. A text is cut at
+//! the first place where a secret can start: `bad password abc` becomes `bad password (the rest is hidden)`.
 
 use itertools::Itertools;
 use jiff::Timestamp;
@@ -107,7 +110,9 @@ impl Groups {
             self.entries[index..].rotate_left(1);
             return;
         }
-        self.created += usize::from(pattern.is_none());
+        if pattern.is_none() {
+            self.created += 1;
+        }
         let group = WarningGroup { cause, peer, message: message.into(), ..WarningGroup::default() };
         if self.entries.len() == MAX_GROUPS {
             // A flood of one kind replaces its own groups.
@@ -130,9 +135,13 @@ impl Groups {
 }
 
 fn is_same_period(start: Option<Timestamp>, at: Option<Timestamp>) -> bool {
-    start.zip(at).map_or(start == at, |(start, at)| {
-        start.as_second().abs_diff(at.as_second()) < WarningGroup::PERIOD.as_secs()
-    })
+    match (start, at) {
+        (Some(start), Some(at)) => {
+            start.as_second().abs_diff(at.as_second()) < WarningGroup::PERIOD.as_secs()
+        }
+        (None, None) => true,
+        _ => false,
+    }
 }
 
 /// Replaces each word that has a digit or is a path or a URL, and ends before a quote or a secret.
@@ -203,7 +212,7 @@ fn secret_start(text: &str) -> Option<usize> {
         let end = text.find(mark)? + mark.len();
         // The name of the variable shows the user which line to correct.
         let is_name_next = variable.is_some_and(|at| at > end && is_variable_start(&text[end..at - 1]));
-        (!is_name_next).then_some(end)
+        if is_name_next { None } else { Some(end) }
     });
     marks.chain(variable).chain(keyword_end(text)).chain(password_start(text)).min()
 }
@@ -213,7 +222,7 @@ fn password_start(text: &str) -> Option<usize> {
     text.match_indices('@').find_map(|(at, _)| {
         let before = text[..at].rsplit([' ', '"', '\'', '/']).next()?;
         let (_, password) = before.split_once(':')?;
-        (!password.is_empty()).then_some(at - password.len())
+        if password.is_empty() { None } else { Some(at - password.len()) }
     })
 }
 
@@ -234,7 +243,7 @@ fn variable_end(text: &str) -> Option<usize> {
         // `--initial-cluster` has the names of members before their URLs.
         let is_member = ["=http://", "=https://"].iter().any(|url| text[at..].starts_with(url))
             && text[..at - name.len()].ends_with(['=', ',', '-']);
-        (is_name && !is_member).then_some(at + 1)
+        if is_name && !is_member { Some(at + 1) } else { None }
     })
 }
 

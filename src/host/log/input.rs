@@ -191,16 +191,18 @@ fn is_error(entry: &Entry<'_>) -> bool {
         return false;
     }
     let is_noise = meaning.cause == Some(Cause::Noise);
-    match line.logger {
-        // These lines have no usable level, and can be about other things than etcd.
-        Logger::Launcher | Logger::Plain => {
-            meaning.cause.is_some() && !is_noise || line.message.contains("etcdserver: ")
-        }
-        _ if line.level == LogLevel::Info => false,
-        // Each start has warnings without an error, and each check of a port ends with one.
-        _ if is_noise => !values.error.is_empty() && line.client_address().is_none(),
-        _ => true,
+    // These lines have no usable level, and can be about other things than etcd.
+    if matches!(line.logger, Logger::Launcher | Logger::Plain) {
+        return (meaning.cause.is_some() && !is_noise) || line.message.contains("etcdserver: ");
     }
+    if line.level == LogLevel::Info {
+        return false;
+    }
+    // Each start has warnings without an error, and each check of a port ends with one.
+    if is_noise {
+        return !values.error.is_empty() && line.client_address().is_none();
+    }
+    true
 }
 
 /// Returns whether only a log of etcd has such a line.

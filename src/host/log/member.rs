@@ -1,4 +1,12 @@
 //! Follows the state of one member through the lines of its log.
+//!
+//! - The *exit error* is that of the last exit. It ends when etcd is ready or stops cleanly, at the second
+//!   start after it, or if etcd still logs a minute later without a start.
+//! - The *join error* is a warning about joining from the last minute of the newest run.
+//! - The member *is stopped* after a clean stop, until it starts, fails, or still logs a minute later.
+//!
+//! Example: the log has "start, fatal error, start". The exit error remains, because in a crash loop the
+//! newest start may not have failed yet. A line "ready to serve client requests" would end it.
 
 use std::collections::BTreeMap;
 use std::mem::discriminant;
@@ -77,9 +85,14 @@ impl<'a> Entry<'a> {
     }
 
     fn distribution(&self) -> Option<InstallationKind> {
-        let message = (self.line.logger == Logger::Launcher).then_some(&*self.line.message);
-        let started = message.and_then(|text| text.strip_prefix("Starting ")?.split_once(' '));
-        match started.map_or(self.program, |(name, _)| name) {
+        let mut program = self.program;
+        if self.line.logger == Logger::Launcher
+            && let Some(rest) = self.line.message.strip_prefix("Starting ")
+            && let Some((name, _)) = rest.split_once(' ')
+        {
+            program = name;
+        }
+        match program {
             "k3s" => Some(InstallationKind::K3s),
             "rke2" => Some(InstallationKind::Rke2),
             "k0s" => Some(InstallationKind::K0s),
@@ -90,6 +103,20 @@ impl<'a> Entry<'a> {
     pub(super) fn is_fatal(&self) -> bool {
         self.meaning.ends_etcd || self.line.level == LogLevel::Fatal && self.line.logger != Logger::Client
     }
+}
+
+/// Returns whether `error` only repeats an earlier error of the same exit, or follows from it.
+fn adds_nothing(error: &LogError, logger: Logger, earlier: &LogError) -> bool {
+    // Go repeats the message of etcd's panic, without its fields.
+    let panic = error.quote.raw().strip_prefix("panic: ").and_then(|text| text.split(" [recovered").next());
+    if panic.is_some_and(|text| earlier.quote.raw().contains(text)) {
+        return true;
+    }
+    if error.known.is_some() {
+        return false;
+    }
+    // An unknown error can follow from the cause, such as "listener failed: server is stopping".
+    earlier.known.is_some() || (logger == Logger::Plain && panic.is_none())
 }
 
 #[derive(Debug, Default)]
@@ -131,7 +158,9 @@ impl MemberSummary {
         if !is_of_server && meaning == Meaning::default() && !entry.is_fatal() {
             return;
         }
-        self.has_levels |= line.logger == Logger::Zap;
+        if line.logger == Logger::Zap {
+            self.has_levels = true;
+        }
         self.report.lines += 1;
         self.report.distribution = self.report.distribution.or_else(|| entry.distribution());
         // The time of another program may be in another zone.
@@ -167,14 +196,16 @@ impl MemberSummary {
     /// Returns `false` for a line of another program or about another unit.
     fn read_plain(&mut self, entry: &Entry<'_>) -> bool {
         let message = entry.table_message();
-        // Somebody has asked for this stop, so the count of automatic restarts ends.
+        // The user has asked for this stop, so the count of automatic restarts ends.
         if entry.program == "systemd" && message.strip_prefix("Stopping ").is_some_and(runs_etcd) {
             self.report.restarts = None;
         }
         let of_unit = if runs_etcd(message) { message.split_once(".service: ") } else { None };
         let Some((_, text)) = of_unit.filter(|(unit, _)| !unit.contains(' ')) else {
             let is_start = matches!(entry.meaning.change, Some(Change::Start(_)));
-            self.has_levels &= !is_start;
+            if is_start {
+                self.has_levels = false;
+            }
             if entry.program == "etcd" && !self.has_levels {
                 message.clone_into(&mut self.last_plain_line);
             }
@@ -334,7 +365,9 @@ impl MemberSummary {
         if of_kind.len() == MAX_EVENTS_OF_KIND {
             report.events.remove(of_kind[0]);
         }
-        report.events.extend(self.now.map(|at| (at, event)));
+        if let Some(at) = self.now {
+            report.events.push((at, event));
+        }
     }
 
     const fn has_failed(&self) -> bool {
@@ -347,14 +380,7 @@ impl MemberSummary {
         if self.has_failed()
             && let Some(earlier) = &self.report.exit_error
         {
-            // Go repeats the message of etcd's panic, without its fields.
-            let panic =
-                error.quote.raw().strip_prefix("panic: ").map(|text| text.split(" [recovered").next());
-            let is_repeated = panic.flatten().is_some_and(|text| earlier.quote.raw().contains(text));
-            // An unknown error can follow from the cause, such as "listener failed: server is stopping".
-            let is_result = error.known.is_none()
-                && (earlier.known.is_some() || logger == Logger::Plain && panic.is_none());
-            if is_repeated || is_result {
+            if adds_nothing(&error, logger, earlier) {
                 return false;
             }
         } else {
@@ -375,7 +401,10 @@ impl MemberSummary {
 
     /// Returns `None` if it has seen no line of etcd.
     pub(super) fn report(&self, source: &str) -> Option<LogReport> {
-        (self.report.lines > 0).then(|| LogReport {
+        if self.report.lines == 0 {
+            return None;
+        }
+        Some(LogReport {
             source: source.into(),
             has_time_zone: self.precision == Some(Precision::Exact),
             join_error: self.join_error().cloned(),

@@ -70,7 +70,10 @@ pub(super) fn cause_of_peer(message: &str, cause: Cause) -> Option<Cause> {
         Cause::ClientScheme => Cause::PeerScheme,
         _ => return None,
     };
-    (TABLE.find(message)?.entry.role == Role::PeerCaller).then_some(of_peer)
+    if TABLE.find(message)?.entry.role != Role::PeerCaller {
+        return None;
+    }
+    Some(of_peer)
 }
 
 /// What a message is about. Each role has its own list of errors.
@@ -136,9 +139,14 @@ impl Table {
     }
 
     fn find_after_id<'a>(&'a self, message: &'a str) -> Option<Match<'a>> {
+        if let Some(found) = self.find_exact(message) {
+            return Some(found);
+        }
         let after_id = message.trim_start_matches(|c: char| c.is_ascii_hexdigit());
-        let after_id = after_id.starts_with([' ', '\'']).then(|| after_id.trim_start());
-        self.find_exact(message).or_else(|| self.find_exact(after_id?))
+        if !after_id.starts_with([' ', '\'']) {
+            return None;
+        }
+        self.find_exact(after_id.trim_start())
     }
 
     fn find_exact<'a>(&'a self, message: &'a str) -> Option<Match<'a>> {
@@ -151,9 +159,11 @@ impl Table {
             return whole;
         }
         let entry = similar.find(|entry| entry.start.starts_with(message))?;
-        let is_ambiguous =
-            similar.any(|other| other.start.starts_with(message) && other.cause != entry.cause);
-        (!is_ambiguous).then_some(Match { entry, last_value: "" })
+        // The start of a message must not fit two causes.
+        if similar.any(|other| other.start.starts_with(message) && other.cause != entry.cause) {
+            return None;
+        }
+        Some(Match { entry, last_value: "" })
     }
 
     /// Looks for a known error anywhere in a text that no client can choose.
@@ -180,7 +190,10 @@ impl Entry {
         let rest = text.strip_prefix(self.start)?;
         let mut parts = self.text.split('*');
         parts.next();
-        let Some(end) = parts.next_back() else { return rest.is_empty().then_some(rest) };
+        let Some(end) = parts.next_back() else {
+            // The entry has no `*`.
+            return if rest.is_empty() { Some("") } else { None };
+        };
         parts.try_fold(rest, |rest, part| Some(rest.split_once(part)?.1))?.strip_suffix(end)
     }
 }

@@ -68,8 +68,10 @@ fn parse(Entry { line, meaning, values, .. }: &Entry<'_>, at: Timestamp) -> Opti
 fn method_of<'a>(line: &'a LogLine<'_>) -> Option<&'a str> {
     let (service, method) = line.field("response type")?.rsplit_once('/')?;
     // These calls are slow by design, and most of them are our own.
-    (!service.ends_with(".Maintenance") && !service.ends_with(".Cluster") && method.len() < 40)
-        .then_some(method)
+    if service.ends_with(".Maintenance") || service.ends_with(".Cluster") {
+        return None;
+    }
+    Some(method).filter(|method| method.len() < 40)
 }
 
 fn kind_of(line: &LogLine<'_>) -> Option<RequestKind> {

@@ -1,4 +1,11 @@
 //! Finds out why systemd, the kubelet or a distribution does not start etcd.
+//!
+//! It reads the journal and the log files of the unit, and takes the errors of the last run that has any.
+//! Errors that only follow from the missing etcd are left out. It reports the newest error of each of the two
+//! highest ranks (`ErrorRank`).
+//!
+//! Example: the kubelet logs "connection refused" for port 6443, and that it cannot pull the image of etcd.
+//! Only the second line is reported.
 
 use std::time::Duration;
 
@@ -56,8 +63,12 @@ pub(crate) fn read_supervisor(
     let output = command.env_clear().args(["is-active", unit]).output().ok()?;
     let state = String::from_utf8_lossy(&output.stdout).trim().parse().ok()?;
     let mut report = SupervisorReport { unit: unit.into(), state, errors: Vec::new(), file: None };
-    let since = report.is_started().then(|| format!("--since=-{}s", MAX_START_ERROR_AGE.as_secs()));
-    let filter = [&format!("--unit={unit}.service"), since.as_deref().unwrap_or("--boot")];
+    let period = if report.is_started() {
+        format!("--since=-{}s", MAX_START_ERROR_AGE.as_secs())
+    } else {
+        "--boot".into()
+    };
+    let filter = [&format!("--unit={unit}.service"), period.as_str()];
     let of_unit = journal_errors(&journal(&filter).unwrap_or_default(), state);
     let mut errors = of_unit.into_iter().map(|error| (error, None)).collect_vec();
     for file in files {
@@ -91,7 +102,9 @@ fn journal_errors(log: &str, state: UnitState) -> Vec<(ErrorRank, UntrustedText)
     let mut of_earlier_run = Vec::new();
     let mut before = "";
     for (head, text) in log.lines().filter_map(|line| line.split_once("]: ")) {
-        if !head.contains(" systemd[") && !head.contains(")[") {
+        // systemd also logs as `(etcd)[PID]`, between the fork and the start of the program.
+        let is_of_systemd = head.contains(" systemd[") || head.contains(")[");
+        if !is_of_systemd {
             if state != UnitState::Inactive {
                 errors.extend(error_of_program(text, state));
             }
@@ -137,8 +150,10 @@ fn error_of_program(line: &str, state: UnitState) -> Option<(ErrorRank, Untruste
         }
         None => split_klog(line)?,
     };
+    if RESULTS.iter().any(|words| text.contains(words)) && !text.contains("image") {
+        return None;
+    }
     let rank = match level {
-        _ if RESULTS.iter().any(|words| text.contains(words)) && !text.contains("image") => return None,
         "F" | "fatal" => ErrorRank::Fatal,
         "E" if text.starts_with("\"command failed") || text.starts_with("\"Failed to start") => {
             ErrorRank::Fatal
@@ -149,10 +164,21 @@ fn error_of_program(line: &str, state: UnitState) -> Option<(ErrorRank, Untruste
         "E" | "error" if state != UnitState::Active => ErrorRank::Other,
         _ => return None,
     };
-    let (message, fields) = text.strip_prefix('"').map_or((text, ""), split_string);
-    let error =
-        [" err=\"", " error=\""].iter().find_map(|name| Some(split_string(fields.split_once(name)?.1).0));
-    Some((rank, safe_text(&[message].into_iter().chain(error).map(unescaped).join(": "))))
+    Some((rank, safe_text(&message_with_error(text))))
+}
+
+/// Turns `"message" key="value" err="error"` into `message: error`.
+fn message_with_error(text: &str) -> String {
+    let Some(quoted) = text.strip_prefix('"') else { return unescaped(text).into_owned() };
+    let (message, fields) = split_string(quoted);
+    let message = unescaped(message);
+    for name in [" err=\"", " error=\""] {
+        if let Some((_, rest)) = fields.split_once(name) {
+            let (error, _) = split_string(rest);
+            return format!("{message}: {}", unescaped(error));
+        }
+    }
+    message.into_owned()
 }
 
 #[cfg(test)]

@@ -90,8 +90,10 @@ impl Container {
         let is_mounted = mounts.any(|mount| path.join("member").starts_with(mount));
         // A stop deletes the files of a tmpfs, so they cannot be copied.
         let mut in_memory = self.json["HostConfig"]["Tmpfs"].as_object().into_iter().flatten();
-        (!is_mounted && !in_memory.any(|(mount, _)| path.starts_with(mount)))
-            .then(|| path.display().to_string())
+        if is_mounted || in_memory.any(|(mount, _)| path.starts_with(mount)) {
+            return None;
+        }
+        Some(path.display().to_string())
     }
 
     fn absolute(&self, inside: &Path) -> PathBuf {
@@ -169,8 +171,10 @@ impl Container {
             .filter_map(|mount| Some((mount, inside.strip_prefix(mount["Destination"].as_str()?).ok()?)));
         let (mount, below) = mounts.min_by_key(|(_, below)| below.components().count())?;
         let source = Path::new(mount["Source"].as_str()?);
-        (source.is_absolute() && !below.components().contains(&Component::ParentDir))
-            .then(|| source.components().chain(below.components()).collect())
+        if !source.is_absolute() || below.components().contains(&Component::ParentDir) {
+            return None;
+        }
+        Some(source.components().chain(below.components()).collect())
     }
 
     pub(crate) fn data_dir(&self) -> Option<PathBuf> {
@@ -205,8 +209,11 @@ impl Container {
     }
 
     pub(crate) fn oom_kills(&self) -> Option<OomKills> {
+        if self.json["State"]["OOMKilled"] != true {
+            return None;
+        }
         let last_at = self.json["State"]["FinishedAt"].as_str()?.parse().ok()?;
-        (self.json["State"]["OOMKilled"] == true).then_some(OomKills { count: 1, last_at })
+        Some(OomKills { count: 1, last_at })
     }
 
     pub(crate) fn peer_urls(&self) -> Vec<UntrustedText> {

@@ -159,7 +159,7 @@ impl EtcdSettings {
     pub(crate) fn client_url(&self) -> Option<String> {
         // A config file is complete, so etcd's default applies.
         // Flags may lack a variable that only root can read.
-        let default = self.has_config_file().then_some(DEFAULT_CLIENT_URL);
+        let default = if self.has_config_file() { Some(DEFAULT_CLIENT_URL) } else { None };
         let urls =
             self.get("listen-client-urls").or(default).or_else(|| self.get("advertise-client-urls"))?;
         let urls = urls.replace("//0.0.0.0:", "//127.0.0.1:").replace("//[::]:", "//127.0.0.1:");

@@ -125,11 +125,15 @@ impl EtcdSetup {
 
     /// Returns the path on the host for a path as etcd sees it.
     pub(crate) fn host_path(&self, path: &Path) -> Option<PathBuf> {
-        match (&self.container, &self.pod) {
-            (Some(container), _) => container.host_path(path),
-            _ if !path.is_absolute() => None,
-            (None, Some(pod)) => pod.host_path(path),
-            (None, None) => Some(path.into()),
+        if let Some(container) = &self.container {
+            return container.host_path(path);
+        }
+        if !path.is_absolute() {
+            return None;
+        }
+        match &self.pod {
+            Some(pod) => pod.host_path(path),
+            None => Some(path.into()),
         }
     }
 

@@ -45,13 +45,13 @@ async fn probe(view: &ClusterView, etcd: Option<&LocalEtcd>, m: &MemberView) -> 
     let endpoint = m.endpoint.clone()?;
     let own = etcd.filter(|etcd| view.row_of(etcd).is_some_and(|row| std::ptr::eq(row, m)));
     // Without a quorum, a member that has just started returns no member list.
-    let mut urls = match own {
-        _ if !m.peer_urls.is_empty() => m.peer_urls.clone(),
-        Some(own) => own.peer_urls.clone(),
-        None => {
-            let initial = etcd.iter().flat_map(|etcd| &etcd.peering.initial_urls);
-            initial.filter(|url| is_on_host(url, endpoint.host())).cloned().collect()
-        }
+    let mut urls = if !m.peer_urls.is_empty() {
+        m.peer_urls.clone()
+    } else if let Some(own) = own {
+        own.peer_urls.clone()
+    } else {
+        let initial = etcd.iter().flat_map(|etcd| &etcd.peering.initial_urls);
+        initial.filter(|url| is_on_host(url, endpoint.host())).cloned().collect()
     };
     let is_guessed = urls.is_empty();
     if is_guessed {

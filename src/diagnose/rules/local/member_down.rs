@@ -19,7 +19,7 @@
 //! For a member that responds **without a leader**, the order is 6, 3, 9, 10, 2.
 //! For a member that is **healthy**, or not known to fail, it is 6, 2. Without a cause, there is no finding.
 //!
-//! Example: m1 refuses connections, nginx listens at its port, and its log ends with "address already in use".
+//! Example: m1 refuses connections, nginx has its port, and its log ends with "address already in use".
 //! Both 6 and 7 apply, so the finding is "m1 does not start: process 812 (nginx, ...) holds its port 2379".
 //! If its data disk is not mounted either, the finding is about that disk (3).
 

@@ -9,11 +9,11 @@
 //!    and within the limit of 1. For a member that is down and counted by the kubelet, 10 min are allowed.
 //! 4. If they ended before etcd was ready, the newest run is not ready either.
 //!
-//! A loop is a warning. Three clean stops of a ready etcd are only a note: an operator may be trying settings.
+//! A loop is a warning. Three clean stops of a ready etcd are only a note: an operator may try settings.
 //! There is no finding if another rule explains the restarts, such as an error at the start or lost data.
 //!
 //! Example: the kernel kills etcd for lack of memory at 10:00, 10:02 and 10:04, and it is ready each time
-//! in between. At 10:05 it "is OOM-killed repeatedly". If it keeps running, the finding ends soon after 10:10.
+//! in between. At 10:05 it "is OOM-killed repeatedly". If it keeps running, the finding ends at about 10:10.
 
 use std::time::Duration;
 

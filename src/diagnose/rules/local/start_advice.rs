@@ -131,7 +131,7 @@ pub fn settings_in_error(etcd: &LocalEtcd, error: &LogError) -> Vec<String> {
     named.map(|place| place.name.clone()).collect()
 }
 
-/// Returns whether `word` is the flag of a setting, a path below its value, its listen address, or its variable.
+/// Returns whether `word` is the flag, a path, the listen address or the variable of a setting.
 fn refers_to(word: &str, place: &SettingPlace) -> bool {
     if word.starts_with('-') {
         return word.trim_start_matches('-') == place.name;

@@ -222,7 +222,10 @@ impl<'a> LogLine<'a> {
     pub(crate) fn user(&self) -> Option<String> {
         let request = unescaped(self.request()?);
         let (before, rest) = request.split_once('"')?;
-        before.trim_end().ends_with("username:").then(|| split_string(rest).0.to_owned())
+        if !before.trim_end().ends_with("username:") {
+            return None;
+        }
+        Some(split_string(rest).0.to_owned())
     }
 
     /// Returns the first key of the request, escaped as etcd prints it.
@@ -234,7 +237,10 @@ impl<'a> LogLine<'a> {
             }
             parts => parts,
         };
-        before.trim_end().ends_with("key:").then(|| split_string(rest).0.to_owned())
+        if !before.trim_end().ends_with("key:") {
+            return None;
+        }
+        Some(split_string(rest).0.to_owned())
     }
 }
 

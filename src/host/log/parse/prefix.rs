@@ -102,8 +102,9 @@ impl<'a> Prefix<'a> {
         // The time can also be in another language, or count from the boot.
         let has_time = self.time.is_some() || matches!(before, [.., clock, _] if is_clock(clock));
         match tag.bytes().position(|b| b == b'[') {
-            Some(end) => (has_time || before.len() < 2).then(|| tag[..end].trim_end_matches(')')),
-            None => (self.time.is_some() && before.len() == 1).then_some(tag),
+            Some(end) if has_time || before.len() < 2 => Some(tag[..end].trim_end_matches(')')),
+            None if self.time.is_some() && before.len() == 1 => Some(tag),
+            _ => None,
         }
     }
 }

@@ -137,7 +137,10 @@ impl<'a> ServiceUnit<'a> {
     /// Returns the file that systemd runs, which can be a script.
     pub(crate) fn program_path(&self) -> Option<PathBuf> {
         let program = split_words(&self.command()).into_iter().next()?;
-        (program.starts_with('/') && !has_variable(&program)).then(|| program.into())
+        if !program.starts_with('/') || has_variable(&program) {
+            return None;
+        }
+        Some(program.into())
     }
 
     /// Returns the environment files, except optional ones that do not exist.

@@ -7,8 +7,8 @@
 //!
 //! An OOM kill counts if the log shows no clean stop, and ends less than 6 min after the kill.
 //!
-//! Example: etcd logs "failed to repair WAL", and the WAL is damaged. If the disk has less free space than one
-//! WAL segment, the cause is the full disk (1), and the data stays. With enough space, it is the damage (2).
+//! Example: etcd logs "failed to repair WAL", and the WAL is damaged. If the disk has less free space than
+//! one WAL segment, the cause is the full disk (1), and the data stays. Otherwise it is the damage (2).
 
 use std::time::Duration;
 

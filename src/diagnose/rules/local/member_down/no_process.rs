@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | 1 | A start would fail for lack of data, or make an empty cluster. | the repair of its data |
 //! | 2 | Its user has no permission for a file. | correct that, and start it |
-//! | 3 | It is alone, a snapshot may have data that its db lacks, and its unit has no errors. | choose: start or restore |
+//! | 3 | It is alone, a snapshot may have data that its db lacks, and 5 does not apply. | start or restore |
 //! | 4 | Its manifest was moved away. | start it |
 //! | 5 | Its unit has errors. | the steps for the unit |
 //! | 6 | Its unit should run it, and the log is missing or ends with a clean stop. | the steps for the unit |
