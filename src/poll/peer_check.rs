@@ -3,7 +3,8 @@
 //!
 //! A member that has started without a quorum answers no client, but it answers at its peer URL.
 //! The first rule that applies gives its state:
-//! 1. It answers `Status` at a client URL: `Running`. Its writes are then compared with those of this host.
+//! 1. It answers `Status` at a client URL: `Running`.
+//!    If this host may need a repair, the writes of both are then compared.
 //! 2. No client URL answers, its peer port is closed, and its client port is open: `Running` behind a
 //!    firewall.
 //! 3. Its peer port is open: `Running`, unless a second probe is refused.

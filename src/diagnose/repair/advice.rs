@@ -6,7 +6,7 @@
 //!    Otherwise `steps_of` has the steps for each repair.
 //! 3. If the repair loses writes of this host, the step says so, and the table of copies is shown.
 //! 4. A new cluster takes three parts: look for a newer copy, stop all members, and use the data.
-//!    Members with data are stopped last. If several copies fit, the operator chooses.
+//!    Of the running peers, those with data are stopped last. If several copies fit, the operator chooses.
 //!
 //! Example: the repair for the voter m1 is `Replace`, and m2 has the quorum.
 //! The steps are to stop etcd, and to run `etcdtop member replace m1`.

@@ -3,7 +3,8 @@
 //! A *peer* is another member. `cluster_relation.rs` says whether a running peer is in the *same* cluster as
 //! this host, is in *another* cluster, has *diverged* (it lists this host, and lacks its writes), or has
 //! started empty and alone.
-//! This member has *lost its data* if it has started empty. It is *alone* if its db lists no peer.
+//! This member has *lost its data* if it has started empty, and is alone or has no quorum.
+//! It is *alone* if its db lists no peer.
 //!
 //! The first rule that applies decides:
 //! 1. Its disk is not mounted, and it has no quorum, is alone, or has started empty: `Mount`.
@@ -34,7 +35,8 @@
 //! 12. This host was restored, no peer has joined it, and some do not run: `RestoreOthers`.
 //! 13. The voters are enough with those that do not run: `StartOthers`.
 //! 14. The db before its damaged transaction is newer than each other copy: `RevertDb`.
-//! 15. Otherwise: `NewCluster`, from the copy with the highest revision.
+//! 15. Otherwise: `NewCluster`, from the copy of the present data with the highest revision, or else from
+//!     another file.
 //!
 //! To *rejoin* is `Replace` if that cluster lists this host, and `Join` if it does not. It is `StartAsNew` if
 //! that cluster has just added this host.

@@ -8,8 +8,9 @@
 //! 3. Its cluster id is not known to differ, and its member list has this member or is unknown: `Same`.
 //!    This does not apply to a former peer if the db of this host lists no peer.
 //!    If this host has started empty, its ids prove nothing.
-//!    Then a remembered member that lists it is `Same` too.
-//! 4. It runs alone, with less than half the highest known revision, and not from a restore: `Emptied`.
+//!    Then a remembered member that lists it is `Same` too, unless it was restored and waits for this host.
+//! 4. It runs alone, with less than half the highest known revision. It also has no writes, the cluster id
+//!    of a first start, or the cluster id of this host: `Emptied`.
 //! 5. Otherwise: `Other`.
 //!
 //! Example: this host has m1, at revision 900.

@@ -5,7 +5,8 @@
 //!    These show one:
 //!    - Its writes differ from those in the db of this host.
 //!    - It is older than the last run of etcdtop, and has a higher revision than that run has seen.
-//!    - It was saved after a change of the cluster that the user has not accepted.
+//!    - It was saved after a change of the cluster that the user has not accepted. For a file without
+//!      metadata, this counts only if the db of this host has at least its revision.
 //! 2. A snapshot that is not current is still a copy if it lists the peer URL of this host.
 //!    Otherwise it is ignored.
 //! 3. A db that a restore has moved aside is a copy, and is never current.

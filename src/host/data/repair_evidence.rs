@@ -2,9 +2,9 @@
 //! It only reads.
 //!
 //! 1. **The member** is the entry in the db that the settings describe, or else the entry with the id in the
-//!    WAL.
+//!    WAL, or else an entry with its name or its URL.
 //!    If these are two entries, the disk is a copy from another member.
-//!    If the db has no entry, it was removed.
+//!    If the db lists only other members, it was removed.
 //! 2. **Its data** is good with a valid db and a valid WAL. With a valid db alone, it is `DbOnly`.
 //!    So is a copied disk, and a db whose WAL etcd has started again.
 //! 3. **The memory** of earlier runs counts unless the cluster id differs.
@@ -12,9 +12,10 @@
 //! 4. **The peers** are the members in the db. Members from the memory, from old data and from the settings
 //!    are added too, but count as listed only if the db has no member list.
 //! 5. **Unused data** is the directory with which etcd last ran, if the present data lacks its writes.
+//!    It does not count beside damaged data, a db without its WAL, or restored data.
 //!
 //! Example: an earlier run has seen m1 at revision 900.
-//! Its directory `member` was renamed, and etcd has made a new one at revision 1.
+//! Its directory `member` was renamed, and etcd has made a new one at revision 1, which has not joined yet.
 //! The memory counts (3), the origin is `EmptyStart`, and the old directory is unused data (5).
 
 use std::io::ErrorKind;

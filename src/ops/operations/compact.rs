@@ -1,7 +1,7 @@
 //! Compaction: removes old revisions.
 //!
-//! A compaction needs a leader, and a revision that is not in the future. A revision that is already
-//! compacted gives a plan without steps. A voter that is down only gets a warning.
+//! A compaction needs a leader, no CORRUPT alarm, and a revision that is not in the future. A revision that
+//! is already compacted gives a plan without steps. A voter that is down only gets a warning.
 //!
 //! Example: the current revision is 5,000, and the compact revision is 4,500. `--keep 100` compacts to 4,900.
 //! `--keep 1000` has nothing to do.

@@ -6,7 +6,8 @@
 //! 3. It is neither verified nor damaged, it is compressed and not verified, or its name ends with `.kept-N`.
 //! 4. It is the newest verified snapshot, or the verified one with the highest revision.
 //! 5. The policy keeps it. Only verified snapshots count: the last N, and the newest one of each of the last
-//!    N hours, days or weeks that have one (UTC).
+//!    N hours, days or weeks that have one (UTC). A clock can be set back, so the last N go by revision. If
+//!    the newest does not have the highest revision, they go by time too. The periods count in both orders.
 //!
 //! Example: a job saves each hour, last on Saturday at 8:00. The policy is `--keep-last 2 --keep-daily 3`.
 //!

@@ -5,6 +5,7 @@
 //! 2. the member is a ready voter, and no client saves a snapshot of it;
 //! 3. no other voter is being defragmented;
 //! 4. the other voters are all ready, or the ready ones are a quorum. Under NOSPACE the member itself counts.
+//!    A voter that this host can never reach (k0s) counts if it shows a sign of life, and no voter is missing.
 //!
 //! Example: m3 of three voters is down. m1 must wait, because m2 alone is no quorum. Under NOSPACE, m1 can
 //! start. With five voters it can start too.

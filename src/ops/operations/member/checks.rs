@@ -13,6 +13,7 @@
 //!
 //! A member of another host cannot be added while a voter has only etcd's default peer URL, on localhost.
 //! A change that the member list already shows needs only a leader.
+//! To remove a learner or a dead voter, members that this host can never reach (k0s) count as ready.
 //!
 //! Example: m1 leads, m2 is healthy, and m3 is down. m3 can be removed. m2 cannot, because m3 is not ready.
 //! For the same reason, no member can be added until m3 is repaired or removed.

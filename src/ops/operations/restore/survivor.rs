@@ -6,7 +6,8 @@
 //!
 //! This file decides which member of the db belongs to this host. The first of these that is known counts:
 //! 1. the member that has the name and a peer URL of etcd's settings;
-//! 2. the member id in the WAL. If the db lacks that id, the member was removed, and the recovery is refused;
+//! 2. the member id in the WAL. If the db lacks that id, the member was removed, and the recovery is refused.
+//!    After an earlier restore, such an id is ignored;
 //! 3. the member with the name in `--name`, or without that flag, the name from the last restore;
 //! 4. the only member.
 //!

@@ -9,6 +9,8 @@
 //! | name | `--name`; etcd's static pod; the only member of the new cluster |
 //! | restore id | `--restore-id`; the last restore here, if it had the same data and members; a new id |
 //!
+//! A finished restore also gets a new id if its data is gone again: see `must_start_again`.
+//!
 //! Example: a restore was killed, and the user repeats its command. It gets the same id, so it continues.
 //! With another snapshot it gets a new id, and starts from the beginning.
 
