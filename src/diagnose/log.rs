@@ -8,7 +8,8 @@
 //! The lines of one cause get the severity of its row in `etcd-causes.toml` if they are frequent and lasting,
 //! or show a stall of the disk. For a healthy member, that is at most a warning.
 //! Fewer lines are a note or nothing.
-//! Slow requests and late heartbeats need repeated delays of a second. `JudgedLog::severity` has all cases.
+//! Slow requests and late heartbeats need repeated delays of a second. Constant late heartbeats count too.
+//! `JudgedLog::severity` has all cases.
 //!
 //! Example: a healthy member has logged one fsync of 4 s, 5 min ago. That is a stall, and so a warning. A
 //! restart since then does not solve it, but the same line from a defragmentation does not count.

@@ -6,7 +6,7 @@
 //!   is a warning or critical.
 //! - **Backup:** a warning without a recent, verified snapshot.
 //! - **Flags** of the members on this host: critical if the target does not start with one,
-//!   a warning if it ignores one.
+//!   a warning if it ignores one. An ignored `--peer-skip-client-san-verification` is critical too.
 //! - **Data:** see `from_3_5.rs` and `from_3_6.rs`.
 //!
 //! Example: all members run 3.5.30, and the target is 3.7.

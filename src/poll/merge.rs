@@ -1,6 +1,7 @@
 //! Merges the reports of many endpoints into the view of one cluster. Pure: no clock, no I/O.
 //!
-//! - The cluster on screen is that of the first endpoint that has responded. Clusters are never mixed.
+//! - The cluster on screen is that of the first endpoint that has responded, until it is silent and a new
+//!   cluster responds. Clusters are never mixed.
 //! - The member list is the newest one, preferably from a healthy member.
 //! - Each listed member has one row, from its best endpoint: a responding one,
 //!   then one that the user has typed.

@@ -2,7 +2,7 @@
 //!
 //! Each of these is a note:
 //! - A writer, or else a resource, has more than half of the writes (at least 20/s) or of the bytes (at least
-//!   100 KiB/s). Events and leases of Kubernetes are expected there.
+//!   100 KiB/s). The leases of the kubelet are expected there, and so are events and leases without a writer.
 //! - Writers overwrite each other in a key. This fight replaces the note about such a writer.
 //! - During NOSPACE, a writer has written more than half of the kept bytes.
 //! - Events are more than 40% of the writes or of the data.
@@ -10,7 +10,7 @@
 //! - 1,000 or more leases have no key.
 //!
 //! Example: an operator makes 300 of 400 writes/s. The note names it, and says to stop it if it is in a loop.
-//! The kubelet would be named only above 80%, and never be stopped.
+//! The kubelet would be named alone only above 80%, and never be stopped.
 
 use std::time::Duration;
 

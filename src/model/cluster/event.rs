@@ -1,6 +1,7 @@
 //! Timeline events, computed from two consecutive cluster views.
 //!
 //! The events are in this order: the verdict, the leader, the member list, each member, the alarms.
+//! Only a loss of the leader that Prometheus shows late comes after them.
 //! New data is not a change: the first member list is one event, and the first state of a member is none.
 //!
 //! Example: the leader m1 stops, and m2 is elected before the next poll. The events are "DEGRADED", "m2

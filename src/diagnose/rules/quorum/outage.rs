@@ -5,10 +5,11 @@
 //! - **Unreachable:** no voter responds. The finding has the first cause that applies, in the order of
 //!   `unreachable`. There is no finding if this host has found the quorum at the peer URLs of its stopped
 //!   member.
-//! - **Quorum lost:** too few voters respond. If a voter responds, the steps are to save a snapshot, and then
+//! - **Quorum lost:** too few voters respond or may be healthy.
+//!   If a voter responds, the steps are to save a snapshot, and then
 //!   to repair the others. A verified snapshot of the current revision makes the first step needless.
 //!   There is no finding if some members run as a second cluster with data: other rules report that.
-//! - **No leader:** enough voters respond, and none of them has a leader.
+//! - **No leader:** enough voters respond or may be healthy, and no responding one has a leader.
 //!
 //! In the last two cases, the unreachable voters can be a quorum on the other side of a partition. If they
 //! are enough for that, the first step is to check the cluster from another host.

@@ -13,7 +13,7 @@
 //!
 //! **NOSPACE** while no db is known to be that full:
 //! 1. A member that has raised the alarm is down: start and defragment it first.
-//! 2. Every db is known to be below its quota: only disarm.
+//! 2. Each member that has raised it responds with its size, and no known db is near its quota: only disarm.
 //! 3. Compact, defragment and disarm.
 //!
 //! Example: m3 has raised NOSPACE and is down, and m1 and m2 were defragmented. The step is to start and

@@ -3,7 +3,7 @@
 //! It applies if more than 100,000 revisions are kept, or old revisions fill the db. There is no finding if:
 //! - a compaction ran in the last 75 min, because many revisions are then normal;
 //! - the configured retention explains them;
-//! - NOSPACE is raised, and most revisions have created a key, so a compaction frees little.
+//! - NOSPACE is raised, and there are far fewer old revisions than keys, so a compaction frees little.
 //!
 //! More than 100,000 revisions are a warning when nothing was compacted for 75 min, or for 25 h if all
 //! members have restarted since the last compaction. Everything else is a note. A member of this host also
