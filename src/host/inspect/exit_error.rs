@@ -3,6 +3,7 @@
 //! An error that asks for new data leads to a repair that replaces the data. So it is forgotten if it may be
 //! about other files than those that the member has now:
 //! - The member has a WAL, and its files have changed since the error, or the damaged db is gone.
+//!   This does not apply to a removed member. A change counts only if the log has a time zone.
 //! - The files are valid, and the error is older than 10 min or than the settings. "Already bootstrapped" is
 //!   forgotten at once, because etcd logs it only without a WAL.
 //! - The error says that the member was removed, but it joins again, without a WAL or with newer files.
@@ -11,7 +12,7 @@
 //! An error that remains, and asks for new data, counts more than files that look valid.
 //!
 //! Example: etcd exits at 10:00 with a damaged db, and at 10:02 the user puts a good copy in its place.
-//! The error is forgotten, and the member counts as stopped.
+//! If the log has a time zone, the error is forgotten, and the member counts as stopped.
 
 use std::fs::DirEntry;
 use std::os::unix::fs::MetadataExt;

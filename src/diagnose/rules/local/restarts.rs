@@ -10,9 +10,10 @@
 //! 4. If they ended before etcd was ready, the newest run is not ready either.
 //!
 //! A loop is a warning. Three clean stops of a ready etcd are only a note: an operator may try settings.
+//! They are a warning if the supervisor counts three restarts, or if a named log ends with the stop.
 //! There is no finding if another rule explains the restarts, such as an error at the start or lost data.
 //!
-//! Example: the kernel kills etcd for lack of memory at 10:00, 10:02 and 10:04, and it is ready each time
+//! Example: etcd starts at 9:58, and is OOM-killed at 10:00, 10:02 and 10:04. It is ready each time
 //! in between. At 10:05 it "is OOM-killed repeatedly". If it keeps running, the finding ends at about 10:10.
 
 use std::time::Duration;
