@@ -615,8 +615,13 @@ pub(crate) fn with_host(
 pub(crate) fn host_usage() -> HostUsage {
     let consumers = [
         (ConsumerName::Etcd(812), 410, 0.18, 100),
-        (ConsumerName::Pod("logging/loki-0".into()), 96, 0.38, 1_500),
-        (ConsumerName::Pod("kube-system/kube-apiserver".into()), 0, 0.61, 1_200),
+        (ConsumerName::Pod { namespace: "logging".into(), name: "loki-0".into() }, 96, 0.38, 1_500),
+        (
+            ConsumerName::Pod { namespace: "kube-system".into(), name: "kube-apiserver".into() },
+            0,
+            0.61,
+            1_200,
+        ),
         (ConsumerName::Service("containerd.service".into()), 31, 0.06, 140),
     ];
     let consumers = (0..).zip(consumers).map(|(index, (name, kib_written, cores, mib))| Consumer {

@@ -137,7 +137,7 @@ fn run_rules(input: &Evidence<'_>) -> Vec<Finding> {
 
 fn track(tracker: &mut FindingTracker, found: Vec<Finding>, input: &Evidence<'_>) -> Vec<Finding> {
     let findings = combine(input, tracker.update(found, input));
-    tracker.keep_top_load(&findings, input.view.at);
+    tracker.keep_line_details(&findings, input.view.at);
     tracker.keep_culprits(&findings);
     findings
 }

@@ -1,9 +1,24 @@
-//! Problems that a rule found: what is wrong, where, the evidence, and the next step.
+//! A finding: what is wrong, where, the evidence, and the next step.
+//!
+//! A rule fills the fields of [`Finding`]. The tracker and the incident keep what they add in its
+//! `IncidentContext`: effects, settings, the culprit and the top load. Methods such as [`Finding::full_line`]
+//! and [`Finding::all_observations`] compute what is shown from both parts.
+//!
+//! Example:
+//!
+//! | text | shown | source |
+//! |---|---|---|
+//! | `fsync takes 1.2 s on m1` | in the line, also in plans and recordings | the rule: `statement` |
+//! | `top consumer: export.service` | after the line, only on screens | the context: the culprit |
+//! | `export.service writes 118 MiB/s to the disk of m1` | always, below the line | the context: an observation |
+//! | the metric and its limits | on request (`--explain`, the key `e`) | the rule: `evidence` |
 
 mod hazard;
+mod key;
 mod kind;
 pub mod life;
 pub mod measurement;
+pub mod reports;
 
 use std::cmp::Reverse;
 
@@ -11,9 +26,11 @@ use itertools::Itertools;
 use jiff::Timestamp;
 
 pub use self::hazard::Hazard;
+pub use self::key::{FindingKey, RuleId};
 pub use self::kind::{FindingKind, OutageRole};
 use self::life::{Life, LifeStage};
 use self::measurement::Measurement;
+use self::reports::{Culprit, LoadReport, ResourceReport, SettingsReport};
 use crate::advice::next_step::NextStep;
 pub use crate::model::MemberKey;
 use crate::model::host::clients::ClientOrder;
@@ -21,82 +38,8 @@ use crate::model::host::usage::Resource;
 use crate::model::log::Cause;
 use crate::model::units::{age, time_between};
 use crate::model::{
-    AlarmKind, ClusterView, Conflict, MemberGroup, MemberId, MemberView, Part, Sentence, Severity, sentence,
+    AlarmKind, ClusterView, Conflict, MemberGroup, MemberId, MemberView, Part, Sentence, Severity,
 };
-
-/// Names the rule of a finding.
-/// JSON and the documentation use these names in snake case, so they must not change.
-///
-/// `Interrupted`, `Prometheus`, `Recording` and `Settings` have no rule.
-/// They are about etcdtop itself and its sources.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::EnumString, strum::IntoStaticStr,
-)]
-#[strum(serialize_all = "snake_case")]
-pub enum RuleId {
-    AlarmCorrupt,
-    AlarmNospace,
-    ApiServerSetting,
-    CertificateExpires,
-    ClusterChanged,
-    DataDeleted,
-    DataDiffers,
-    DefragmentedTooOften,
-    DiskNearlyFull,
-    DominantWriter,
-    Fragmented,
-    HandshakeFails,
-    Interrupted,
-    KeyUsage,
-    Learner,
-    LocalMemberDown,
-    LogWarning,
-    MemberDefragmented,
-    MemberNotServing,
-    MemberOutOfReach,
-    MembersDisagree,
-    MetricsMissing,
-    NoBackup,
-    NoLeader,
-    NotDurable,
-    NotRestored,
-    PeerCertificateWrong,
-    PeerPortClosed,
-    PeerUrlDiffers,
-    Prometheus,
-    QuorumLost,
-    QuorumRecovery,
-    QuotaNearlyFull,
-    QuotaSetting,
-    QuotaSoon,
-    Recording,
-    RestartLoop,
-    Restored,
-    RevisionsPileUp,
-    SeparateCluster,
-    SettingUnfit,
-    SettingUnused,
-    Settings,
-    SharedEndpoint,
-
-    StartedAlone,
-    StrayEndpoint,
-    TlsSetting,
-    Unreachable,
-    UnsafeSetting,
-    UnusualSignal,
-    UrlUnusable,
-    VersionKnownBad,
-    VersionsDiffer,
-    VoterCount,
-}
-
-impl RuleId {
-    /// Returns the name in JSON, such as `alarm_nospace`.
-    pub fn as_str(self) -> &'static str {
-        self.into()
-    }
-}
 
 /// The order from cause to effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
@@ -118,17 +61,6 @@ pub enum Onset {
     Immediate,
     /// After it has lasted for 10 s.
     Delayed,
-}
-
-/// Identifies a finding across polls.
-/// The same rule on the same member gives the same key when the values change.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct FindingKey {
-    pub rule: RuleId,
-    /// `None` if the finding is about the whole cluster.
-    pub member: Option<MemberId>,
-    /// An endpoint, a version or an alarm, if one rule can find several problems on one member.
-    pub subject: Option<String>,
 }
 
 /// Where the dashboard shows the evidence of a finding.
@@ -157,35 +89,52 @@ pub enum SizeThreshold {
     PercentOfDbSize(u8),
 }
 
-/// The service, pod, container or program that takes a resource from etcd.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Culprit {
-    pub name: String,
-    /// What it does. The timeline and recordings have this sentence, and no other consumer.
-    pub line: Sentence,
-    /// `None` if the user must not stop it.
-    pub step: Option<NextStep>,
-    pub resource: Resource,
-    /// Its highest use during this finding: bytes per second, cores or bytes.
-    pub peak: f64,
-}
-
 /// A problem that a rule found. All texts are safe to print.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Finding {
+    // What is wrong.
     pub key: FindingKey,
     pub kind: FindingKind,
-    pub role: Option<OutageRole>,
+    /// An effect that is worse raises it.
     pub severity: Severity,
     /// The problem with its values, in one line.
     pub statement: Sentence,
     /// The same after the problem has ended: short, in the past tense, and without times.
     pub past_statement: Sentence,
+    /// The meaning, and the source of the threshold.
+    pub meaning: &'static str,
     pub measurement: Option<Measurement>,
+    /// The name of the signal that is unusual, and its method.
+    pub signal: Option<(&'static str, Option<String>)>,
+
+    // Where and when.
+    /// All members that it is about. `key.member` has at most one.
+    pub members: Vec<MemberKey>,
+    /// The other members that it complains about.
+    pub peers: Vec<MemberKey>,
+    /// The problem has lasted since this time, or longer.
+    pub since: Option<Timestamp>,
+    /// The tracker continues it from view to view.
+    pub life: Life,
+
+    // What the rule has seen. Other modules read both parts, through the methods.
+    /// The proof: values and thresholds, shown on request. See [`Self::all_evidence`].
+    pub(in crate::diagnose) evidence: Vec<Sentence>,
+    /// Facts that the user needs for the next step, always shown. See [`Self::all_observations`].
+    pub(in crate::diagnose) observations: Vec<Sentence>,
+    /// See [`Self::shown_pane`].
+    pub(in crate::diagnose) pane: Pane,
+
+    // What to do.
+    /// The incident adds steps, and replaces those that are blocked now.
     pub next: NextStep,
-    pub pane: Pane,
-    /// Values and thresholds, one line each.
-    pub evidence: Vec<Sentence>,
+    /// Whether it is advice that needs no action today. Screens only count it.
+    pub can_wait: bool,
+    /// The settings whose values and files it shows, beside those of its rule, signal, cause and steps.
+    pub settings: Vec<String>,
+
+    // How it relates to other findings.
+    pub role: Option<OutageRole>,
     /// The cause, in the terms of the table of log messages.
     pub cause: Option<Cause>,
     /// The contradiction in the polls that it reports. The verdict can have the same line.
@@ -194,33 +143,28 @@ pub struct Finding {
     pub layer: Option<Layer>,
     /// The highest severity that it can explain in the layers after its own.
     pub explains_up_to: Option<Severity>,
-    /// The problem has lasted since this time, or longer.
-    pub since: Option<Timestamp>,
-    /// Whether it is advice that needs no action today. Screens only count it.
-    pub can_wait: bool,
-    pub life: Life,
-    /// The name of the signal that is unusual, and its method.
-    pub signal: Option<(&'static str, Option<String>)>,
-    /// The meaning, and the source of the threshold.
-    pub meaning: &'static str,
-    /// The evidence that is always printed: what the host has, or that the cause is unknown and what is
-    /// unusual.
-    pub observations: Vec<Sentence>,
-    /// The top client and key range of a load, or a limit with its file. They are not in `statement`, because
-    /// plans and recordings can quote that.
-    pub top_load: Vec<String>,
-    /// The resource of its host that it is about.
-    pub resource: Option<Resource>,
-    /// It stays until the finding is forgotten, also while its program pauses.
-    pub culprit: Option<Culprit>,
-    /// The settings whose values and files it shows, beside those of its rule, signal, cause and steps.
-    pub settings: Vec<String>,
-    /// All members that it is about. `key.member` has at most one.
-    pub members: Vec<MemberKey>,
-    /// The other members that it complains about.
-    pub peers: Vec<MemberKey>,
-    /// See [`Self::parts`]. Empty if it explains no other finding.
-    pub merged: Vec<Finding>,
+
+    /// Rules leave it empty.
+    pub(in crate::diagnose) context: IncidentContext,
+}
+
+/// What the tracker and the incident add to the finding of a rule.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(in crate::diagnose) struct IncidentContext {
+    /// See [`Finding::parts`]. Empty if the finding explains no other one.
+    pub parts: Vec<Finding>,
+    pub effect_evidence: Vec<Sentence>,
+    pub effect_observations: Vec<Sentence>,
+    pub settings: SettingsReport,
+    /// `None` unless the finding is about disk, CPU or memory.
+    pub resource: Option<ResourceReport>,
+    /// The culprit of an earlier view, or that of the finding that explains this one.
+    pub kept_culprit: Option<Culprit>,
+    pub load: LoadReport,
+    /// `cause unknown`, followed by the unusual signals and log lines.
+    pub unknown_cause: Vec<Sentence>,
+    /// The lines about the quorum, and about the members of an outage.
+    pub cluster_observations: Vec<Sentence>,
 }
 
 impl Finding {
@@ -257,45 +201,82 @@ impl Finding {
             signal: None,
             members: member.map(MemberKey::Id).into_iter().collect(),
             observations: Vec::new(),
-            top_load: Vec::new(),
-            resource: None,
-            culprit: None,
             settings: Vec::new(),
             peers: Vec::new(),
-            merged: Vec::new(),
+            context: IncidentContext::default(),
             meaning,
         }
     }
 
     /// Returns this finding and those that it explains, as their rules have found them. Decisions read these.
     pub fn parts(&self) -> &[Self] {
-        if self.merged.is_empty() { std::slice::from_ref(self) } else { &self.merged }
+        if self.has_effects() { &self.context.parts } else { std::slice::from_ref(self) }
     }
 
-    /// Makes another finding a part of this one, and a line of its evidence.
-    pub(crate) fn add_effect(&mut self, effect: &Self) {
-        let lines = effect.parts().iter().map(|f| sentence!("explains: {}", f.line()));
-        self.evidence = self.evidence.drain(..).chain(lines).unique().collect();
-        self.add_part(effect);
+    /// Returns the findings that this one explains.
+    pub fn effects(&self) -> &[Self] {
+        &self.parts()[1..]
     }
 
-    /// Like [`Self::add_effect`], but the line of `effect` is always printed, and its evidence stays.
-    pub(crate) fn add_observed_effect(&mut self, effect: &Self) {
-        if effect.statement != self.statement {
-            self.observations.push(effect.line());
+    const fn has_effects(&self) -> bool {
+        !self.context.parts.is_empty()
+    }
+
+    /// Makes `effect` a part of this finding, which gets the worse severity of both.
+    /// The caller decides where the lines of `effect` are shown.
+    pub(in crate::diagnose) fn add_part(&mut self, effect: &Self) {
+        if !self.has_effects() {
+            self.context.parts.push(self.clone());
         }
-        self.evidence = self.evidence.iter().chain(&effect.evidence).unique().cloned().collect();
-        self.add_part(effect);
+        self.context.parts.extend_from_slice(effect.parts());
+        self.severity = self.severity.max(effect.severity);
+        self.can_wait &= effect.can_wait;
     }
 
-    fn add_part(&mut self, part: &Self) {
-        if self.merged.is_empty() {
-            self.merged.push(self.clone());
+    /// Returns the lines that are shown on request: those of the rule, then those about its effects.
+    pub fn all_evidence(&self) -> Vec<Sentence> {
+        self.without_repeats(self.evidence.iter().chain(&self.context.effect_evidence))
+    }
+
+    /// Returns the lines that are always shown below the finding. Those about its cause are first.
+    pub fn all_observations(&self) -> Vec<Sentence> {
+        let context = &self.context;
+        let resource = context.resource.iter();
+        let lines = itertools::chain!(
+            resource.clone().flat_map(|report| &report.culprit_observations),
+            &self.observations,
+            &context.settings.observations,
+            &context.effect_observations,
+            resource.flat_map(|report| &report.other_observations),
+            &context.load.observations,
+            &context.cluster_observations,
+        );
+        [context.unknown_cause.clone(), self.without_repeats(lines)].concat()
+    }
+
+    /// A cause and its effects often have the same lines.
+    fn without_repeats<'a>(&self, lines: impl Iterator<Item = &'a Sentence>) -> Vec<Sentence> {
+        if self.has_effects() { lines.unique().cloned().collect() } else { lines.cloned().collect() }
+    }
+
+    /// Returns where the dashboard shows the evidence. A resource of this host goes before the pane of the rule.
+    pub const fn shown_pane(&self) -> Pane {
+        match &self.context.resource {
+            Some(report) if report.is_on_this_host => Pane::Host,
+            _ => self.pane,
         }
-        self.severity = self.severity.max(part.severity);
-        self.can_wait &= part.can_wait;
-        self.observations = self.observations.iter().chain(&part.observations).unique().cloned().collect();
-        self.merged.extend_from_slice(part.parts());
+    }
+
+    /// Returns the consumer that takes a resource from etcd. It stays while its program pauses.
+    pub fn culprit(&self) -> Option<&Culprit> {
+        let current = self.context.resource.as_ref().and_then(|report| report.culprit.as_ref());
+        current.or(self.context.kept_culprit.as_ref())
+    }
+
+    /// Returns the resource that the finding is about. A suspected resource counts only with a culprit.
+    pub fn resource(&self) -> Option<Resource> {
+        let report = self.context.resource.as_ref()?;
+        if report.is_proven || report.culprit.is_some() { Some(report.resource) } else { None }
     }
 
     /// Returns whether the cluster commits nothing, or does not respond at all.
@@ -315,7 +296,7 @@ impl Finding {
     /// Returns whether members or the cluster fail. Other critical findings, such as slow disks or failing
     /// requests, can be a consequence of the problem that an operation repairs.
     pub(crate) fn is_failure(&self) -> bool {
-        self.role.is_some() && !self.is_alternative() || self.kind == FindingKind::Alarm(AlarmKind::Corrupt)
+        (self.role.is_some() && !self.is_alternative()) || self.kind == FindingKind::Alarm(AlarmKind::Corrupt)
     }
 
     /// Returns whether it is another way out of the incident of an earlier finding.
@@ -386,7 +367,7 @@ impl Finding {
         } else {
             (self.past_line(), &self.past_statement)
         };
-        (self.with_top_load(line.without_place()), statement.place())
+        (self.with_details(line.without_place()), statement.place())
     }
 
     fn present_line(&self) -> Sentence {
@@ -401,12 +382,32 @@ impl Finding {
         self.past_statement.clone().with_value(&peak)
     }
 
-    fn with_top_load(&self, line: Sentence) -> Sentence {
-        let consumer = self.culprit.as_ref().map(|culprit| format!("top consumer: {}", culprit.name));
-        self.top_load.iter().chain(&consumer).fold(line, |line, top| line.with_detail("; ", top))
+    /// Returns the texts after the line: limits, the top load and the culprit.
+    /// They are not in `statement`, because plans and recordings can quote that.
+    pub(crate) fn line_details(&self) -> Vec<String> {
+        let limits = self.context.settings.limits.iter().map(ToString::to_string);
+        let mut details = limits.collect_vec();
+        let top = &self.context.load.top;
+        if let Some(client) = &top.client {
+            details.push(format!("top client: {client}"));
+        }
+        if let Some(requests) = &top.slow_requests {
+            details.push(format!("slow: {requests}"));
+        }
+        if let Some(culprit) = self.culprit() {
+            details.push(format!("top consumer: {}", culprit.label));
+        }
+        details
     }
 
-    /// Adds a line to [`Self::evidence`].
+    fn with_details(&self, line: Sentence) -> Sentence {
+        self.line_details().into_iter().fold(line, |line, detail| line.with_detail("; ", detail))
+    }
+
+    pub(crate) fn add_observation(&mut self, line: impl Into<Sentence>) {
+        self.observations.push(line.into());
+    }
+
     pub(crate) fn add_evidence(&mut self, line: impl Into<Sentence>) {
         self.evidence.push(line.into());
     }
@@ -420,24 +421,29 @@ impl Finding {
         self.statement.members().map(|m| m.key.clone()).collect()
     }
 
-    /// Returns the line, with the top client and key range if they are known.
+    /// Returns the line with the limits, the top load and the culprit, as far as they are known.
     pub fn full_line(&self) -> Sentence {
-        self.with_top_load(self.line())
+        self.with_details(self.line())
     }
 
     /// Returns whether it is about a load that goes on.
     pub fn needs_clients(&self) -> bool {
-        matches!(self.pane, Pane::Clients(_)) && self.life.is_lasting()
+        matches!(self.shown_pane(), Pane::Clients(_)) && self.life.is_lasting()
     }
 
     /// Returns whether the other programs of this host can be its cause.
     pub const fn needs_usage(&self) -> bool {
-        matches!(self.pane, Pane::Host)
+        matches!(self.shown_pane(), Pane::Host)
     }
 
     /// Returns whether it belongs to the Keys screen.
     pub(crate) fn is_about_keys(&self) -> bool {
-        self.pane == Pane::Keys
+        self.shown_pane() == Pane::Keys
+    }
+
+    #[cfg(test)]
+    pub(crate) const fn set_pane(&mut self, pane: Pane) {
+        self.pane = pane;
     }
 
     /// Sets [`FindingKey::subject`].
@@ -451,12 +457,18 @@ impl Finding {
 /// Returns the worst finding above a note that goes on, is about a member, and names it.
 pub(crate) fn worst_problem_of<'a>(findings: &'a [Finding], m: &MemberView) -> Option<&'a Finding> {
     let key = MemberKey::of(m);
-    let current =
-        findings.iter().filter(|f| matches!(f.life.stage, LifeStage::Lasting | LifeStage::Recurring));
-    let own = current.filter(|f| f.is_problem() && f.statement.members().any(|named| named.key == key));
+    findings.iter().filter(|f| is_current_problem_of(f, &key)).min_by_key(|f| Reverse(f.severity))
+}
+
+fn is_current_problem_of(finding: &Finding, member: &MemberKey) -> bool {
+    let goes_on = matches!(finding.life.stage, LifeStage::Lasting | LifeStage::Recurring);
+    let is_named = finding.statement.members().any(|named| named.key == *member);
+    if !goes_on || !finding.is_problem() || !is_named {
+        return false;
+    }
+    if !finding.members.is_empty() {
+        return finding.members.contains(member);
+    }
     // A finding that compares members, such as different quotas, is the problem of none of them.
-    let is_comparison =
-        |f: &Finding| f.statement.parts().iter().filter(|part| matches!(part, Part::Member(_))).count() > 1;
-    let own = own.filter(|f| f.members.contains(&key) || f.members.is_empty() && !is_comparison(f));
-    own.min_by_key(|f| Reverse(f.severity))
+    finding.statement.parts().iter().filter(|part| matches!(part, Part::Member(_))).count() <= 1
 }

@@ -1,15 +1,20 @@
 //! Makes one finding of each incident. Rules do not read each other, so only this module sees all findings.
+//!
+//! Example: the rules find slow fsyncs on m1, and slow requests on m1. The requests become an effect of the
+//! fsyncs (`merge`). The finding then gets the program that writes to that disk (`culprit`), and the step to stop it.
 
 mod culprit;
+mod load;
 mod merge;
-mod observations;
 mod outage;
 mod postpone;
 mod saturation;
 mod settings;
+mod unknown_cause;
 
 use super::evidence::Evidence;
 use super::finding::Finding;
+use crate::model::sentence;
 
 pub(super) use self::merge::merge;
 pub(super) use self::outage::fold_ended_outages;
@@ -19,13 +24,25 @@ pub(super) use self::saturation::raise_saturation;
 pub(super) fn combine(input: &Evidence<'_>, mut found: Vec<Finding>) -> Vec<Finding> {
     outage::drop_needless_recovery(input.view, &mut found);
     for finding in &mut found {
-        settings::add_settings(input, finding);
+        finding.context.settings = settings::find_settings(input, finding);
+        settings::respell_flags(input.view, finding);
     }
     let mut findings = merge(input.view, found);
     for finding in &mut findings {
-        culprit::add_culprit(input, finding);
+        finding.context.resource = culprit::search_consumers(input, finding);
+        culprit::share_with_parts(input, finding);
+        finding.context.load = load::find_source(input, finding);
+        if let Some(report) = &finding.context.resource {
+            finding.next.insert_after_actions(report.steps.clone());
+        }
     }
-    observations::add_observations(input, &mut findings);
+    unknown_cause::add_unknown_cause(input, &mut findings);
+    // The members of this quorum have no rows, so nothing else shows that the cluster works.
+    if let Some(first) = findings.first_mut()
+        && let Some(quorum) = input.view.peer_quorum()
+    {
+        first.context.cluster_observations.push(sentence!("{quorum}"));
+    }
     for finding in &mut findings {
         postpone::postpone_steps(input, finding);
     }

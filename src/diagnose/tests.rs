@@ -44,7 +44,7 @@ fn describe(findings: impl IntoIterator<Item: Borrow<Finding>>) -> String {
     for finding in findings {
         let f: &Finding = finding.borrow();
         lines.push(format!("{}: {}", f.severity.as_str(), f.full_line()));
-        lines.extend(f.observations.iter().map(|line| format!("  {line}")));
+        lines.extend(f.all_observations().iter().map(|line| format!("  {line}")));
         let steps = f.next.steps().iter().map(|step| step.print(Reader::Shell, &ConnectionFlags::default()));
         lines.extend(steps.map(|step| format!("  - {step}")));
     }
@@ -111,7 +111,10 @@ fn lost_quorum_is_one_finding_with_its_members_and_their_steps() {
     let found = diagnosed(&leaderless(1));
     let [lost, last_resort] = found.as_slice() else { panic!("{found:#?}") };
     assert_eq!(lost.key.rule, RuleId::QuorumLost);
-    assert_eq!(lost.observations.iter().map(Sentence::member_names).collect::<Vec<_>>(), [["m2"], ["m3"]]);
+    assert_eq!(
+        lost.all_observations().iter().map(Sentence::member_names).collect::<Vec<_>>(),
+        [["m2"], ["m3"]]
+    );
     assert_eq!(lost.next.member_names(), ["m1", "m2", "m3"]);
     assert!(last_resort.is_alternative() && !last_resort.is_problem());
 }
@@ -173,7 +176,7 @@ fn members_near_their_quota_share_one_finding() {
     assert_eq!(found.len(), 1, "{found:#?}");
     assert_eq!(found[0].line().member_names(), ["m1", "m2", "m3"]);
     assert!(found[0].line().contains("93%"), "{found:#?}");
-    assert_eq!(found[0].evidence.len(), 3, "{found:#?}");
+    assert_eq!(found[0].all_evidence().len(), 3, "{found:#?}");
 }
 
 #[test]

@@ -1,4 +1,17 @@
 //! Follows findings from their start to their end.
+//!
+//! The rule:
+//! 1. A finding with a delayed onset is shown after it has lasted for 10 s.
+//! 2. A finding continues an open problem with the same rule and subject, and a common member.
+//!    A warning replaces a note. A note does not continue a warning.
+//! 3. A problem that its rule no longer finds ends only if a measurement disproves it (`absence.rs`).
+//!    Until then its stage is unknown.
+//! 4. From its third episode in 15 minutes on, a problem keeps coming back (`life.rs`). Between its episodes
+//!    it stays on screen, at most as a warning.
+//! 5. A problem that does not last shows its worst values. It is forgotten an hour after its end.
+//!
+//! Example: the fsyncs of m1 are slow from 12:00 to 12:02. If `/metrics` then fails, the finding stays with
+//! `unknown now`. It ends with the first scrape that shows fast fsyncs.
 
 mod absence;
 pub mod changes;
@@ -11,9 +24,11 @@ use jiff::{SignedDuration, Timestamp};
 use self::absence::{AbsenceReason, explain_absence};
 use super::evidence::Evidence;
 use super::finding::life::{Episode, Life, LifeStage};
-use super::finding::{Culprit, Finding, Onset, RuleId};
+use super::finding::reports::{Culprit, TopLoad};
+use super::finding::{Finding, Onset, RuleId};
 use crate::advice::next_step::{Action, NextStep};
 use crate::model::Severity;
+use crate::model::host::settings::place::SettingPlace;
 use crate::model::metrics::RECENT;
 use crate::model::units::{shift_time, time_between};
 
@@ -31,7 +46,9 @@ struct TrackedProblem {
     latest: Finding,
     /// The finding at its peak.
     worst: Finding,
-    top_load: Vec<String>,
+    // What the incident has added. It is still shown when the problem no longer lasts.
+    limits: Vec<SettingPlace>,
+    top_load: TopLoad,
     culprit: Option<Culprit>,
     /// Whether another problem, or planned work, keeps its rule from finding it.
     is_hidden: bool,
@@ -45,7 +62,8 @@ impl TrackedProblem {
             life,
             worst: finding.clone(),
             latest: finding,
-            top_load: Vec::new(),
+            limits: Vec::new(),
+            top_load: TopLoad::default(),
             culprit: None,
             is_hidden: false,
             is_found: true,
@@ -67,94 +85,161 @@ impl TrackedProblem {
             && (own.key.member == finding.key.member || has_common_member)
     }
 
+    /// Returns whether it is about `finding`, and both are notes or both are more than that.
+    fn is_same_problem(&self, finding: &Finding) -> bool {
+        self.is_about(finding) && self.latest.is_problem() == finding.is_problem()
+    }
+
+    fn started_at(&self) -> Option<Timestamp> {
+        self.life.extent().map(|extent| extent.from)
+    }
+
+    /// Adds the finding of the newest view to an open problem.
+    fn continue_with(&mut self, finding: Finding, episode: Episode, now: Timestamp) {
+        if self.life.stage != LifeStage::Recurring
+            && let Some(last) = self.life.episodes.last_mut()
+        {
+            last.to = last.to.max(episode.to);
+        } else {
+            add_episode(&mut self.life, episode, now);
+        }
+        self.keep_worst(&finding);
+        self.latest = finding;
+        self.is_hidden = false;
+        self.is_found = true;
+    }
+
     fn keep_worst(&mut self, finding: &Finding) {
         let severity = self.worst.severity.max(finding.severity);
-        let members = finding.members.len().cmp(&self.worst.members.len());
-        let is_worse = match (&finding.measurement, &self.worst.measurement) {
-            (Some(new), Some(old)) => new.is_worse_than(old) || members.is_ge() && !old.is_worse_than(new),
-            // A log has counted all lines so far.
-            _ if finding.has_own_times() => members.is_ge(),
-            _ => finding.severity > self.worst.severity || members.is_gt(),
-        };
-        if is_worse {
+        if replaces_worst(finding, &self.worst) {
             self.worst = finding.clone();
         }
         self.worst.severity = severity;
     }
 
     fn note_absence(&mut self, reason: AbsenceReason, now: Timestamp) {
-        let is_recurring = self.life.stage == LifeStage::Recurring;
         self.is_hidden = false;
         match reason {
-            // A warning between two episodes claims nothing about now.
-            AbsenceReason::Hidden | AbsenceReason::Unmeasured if is_recurring => {}
             AbsenceReason::Hidden | AbsenceReason::Unmeasured => {
-                self.life.stage = LifeStage::Unknown;
-                self.is_hidden = reason == AbsenceReason::Hidden || !self.latest.is_problem();
-            }
-            AbsenceReason::Disproved | AbsenceReason::MemberRemoved => {
-                // A state has lasted until this view. A signal or a log knows its own end.
-                if !is_recurring
-                    && !self.latest.has_own_times()
-                    && let Some(episode) = self.life.episodes.last_mut()
-                {
-                    episode.to = now;
+                // A warning between two episodes claims nothing about now.
+                if self.life.stage != LifeStage::Recurring {
+                    self.life.stage = LifeStage::Unknown;
+                    self.is_hidden = reason == AbsenceReason::Hidden || !self.latest.is_problem();
                 }
+            }
+            AbsenceReason::Disproved => {
+                self.close_episode(now);
                 self.life.mark_absent(now);
             }
-        }
-        if reason == AbsenceReason::MemberRemoved {
-            self.life.stage = LifeStage::Ended;
+            AbsenceReason::MemberRemoved => {
+                self.close_episode(now);
+                self.life.stage = LifeStage::Ended;
+            }
         }
     }
 
-    /// Returns the finding as it is shown now. Unless it lasts, it has no value and no evidence of now.
-    fn to_finding(&self) -> Finding {
-        let life = self.life.clone();
-        let since = life.extent().map(|extent| extent.from);
-        if life.is_lasting() {
-            let mut finding = Finding { life, culprit: self.culprit.clone(), ..self.latest.clone() };
-            // A state can be much older than the first view.
-            if finding.has_own_times() {
-                finding.since = since;
-            }
-            if let (Some(now), Some(worst)) = (&mut finding.measurement, self.worst.measurement) {
-                now.peak = worst.peak;
-            }
-            return finding;
+    /// A state has lasted until this view. A signal or a log knows its own end.
+    fn close_episode(&mut self, now: Timestamp) {
+        if self.life.stage != LifeStage::Recurring
+            && !self.latest.has_own_times()
+            && let Some(episode) = self.life.episodes.last_mut()
+        {
+            episode.to = now;
         }
+    }
+
+    /// Returns whether it has ended, and belongs in the list of ended findings.
+    fn is_listed_as_ended(&self) -> bool {
+        // The history has each defragmentation, with its exact length.
+        if self.is_open() || self.latest.is_single_defragmentation() {
+            return false;
+        }
+        self.latest.has_own_times() || self.life.extent().is_some_and(is_long_enough)
+    }
+
+    /// Returns the finding as it is shown now.
+    fn to_finding(&self) -> Finding {
+        let mut finding = if self.life.is_lasting() { self.present_finding() } else { self.past_finding() };
+        finding.life = self.life.clone();
+        finding.context.kept_culprit.clone_from(&self.culprit);
+        finding
+    }
+
+    fn present_finding(&self) -> Finding {
+        let mut finding = self.latest.clone();
+        // A state can be much older than the first view, so its rule knows its start better.
+        if finding.has_own_times() {
+            finding.since = self.started_at();
+        }
+        if let Some(now) = &mut finding.measurement
+            && let Some(worst) = self.worst.measurement
+        {
+            now.peak = worst.peak;
+        }
+        finding
+    }
+
+    /// Returns the finding at its peak, without the evidence of that time.
+    fn past_finding(&self) -> Finding {
         let mut finding = Finding {
             key: self.latest.key.clone(),
-            life,
-            since,
-            top_load: self.top_load.clone(),
-            culprit: self.culprit.clone(),
+            severity: self.past_severity(),
+            since: self.started_at(),
+            next: self.past_steps(),
             evidence: Vec::new(),
             observations: Vec::new(),
             ..self.worst.clone()
         };
+        finding.context.settings.limits.clone_from(&self.limits);
+        finding.context.load.top.clone_from(&self.top_load);
         if let Some(past) = finding.rule().past_of_episodes
             && self.life.current_episodes().len() > 1
         {
             finding.past_statement = past.to_statement(&finding.statement);
         }
-        match self.life.stage {
-            LifeStage::Ended => finding.next = NextStep::default(),
-            _ if finding.next.action() == Some(&Action::ShowWriters) => {}
-            // The steps of a rule fit only the state that it has found.
-            _ if !finding.has_own_times() || matches!(finding.next.action(), Some(Action::MoveLeader(_))) => {
-                finding.next =
-                    NextStep::with_action("look for the cause in the signals", Action::ShowSignals);
-            }
-            _ => {}
-        }
-        match self.life.stage {
-            LifeStage::Recurring => finding.severity = finding.severity.min(Severity::Warning),
-            LifeStage::Unknown => finding.severity = self.latest.severity,
-            LifeStage::Lasting | LifeStage::Ended => {}
-        }
         finding
     }
+
+    fn past_severity(&self) -> Severity {
+        match self.life.stage {
+            LifeStage::Recurring => self.worst.severity.min(Severity::Warning),
+            LifeStage::Unknown => self.latest.severity,
+            LifeStage::Lasting | LifeStage::Ended => self.worst.severity,
+        }
+    }
+
+    fn past_steps(&self) -> NextStep {
+        if self.life.stage == LifeStage::Ended {
+            return NextStep::default();
+        }
+        // The steps for a state fit only while the rule finds that state.
+        let still_fits = match self.worst.next.action() {
+            Some(Action::ShowWriters) => true,
+            Some(Action::MoveLeader(_)) => false,
+            _ => self.worst.has_own_times(),
+        };
+        if still_fits {
+            return self.worst.next.clone();
+        }
+        NextStep::with_action("look for the cause in the signals", Action::ShowSignals)
+    }
+}
+
+/// Returns whether `new` shows a problem at least as well as `worst`, its peak so far.
+fn replaces_worst(new: &Finding, worst: &Finding) -> bool {
+    let members = new.members.len().cmp(&worst.members.len());
+    if let (Some(new), Some(old)) = (&new.measurement, &worst.measurement) {
+        return new.is_worse_than(old) || (members.is_ge() && !old.is_worse_than(new));
+    }
+    // A log has counted all lines so far.
+    if new.has_own_times() {
+        return members.is_ge();
+    }
+    new.severity > worst.severity || members.is_gt()
+}
+
+fn is_long_enough(state: Episode) -> bool {
+    time_between(state.from, state.to) >= MIN_STATE_TIME
 }
 
 /// The problems of the last hour.
@@ -179,12 +264,14 @@ impl FindingTracker {
             let key = (finding.key.rule, finding.key.subject.clone());
             let since = known.get(&key).map_or(now, |since| now.min(*since));
             self.onsets.insert(key, since);
+            let is_shown = self.problems.iter().any(|problem| problem.is_open() && problem.is_about(finding));
+            if is_shown || input.history.is_at_start(since) {
+                return true;
+            }
             // A level stays unusual for some seconds after a hiccup. That time does not count.
             let is_high =
                 finding.signal.is_none() || finding.measurement.is_none_or(|m| Some(m.value) > m.limit);
             is_high && time_between(since, now) >= ONSET_DELAY
-                || input.history.is_at_start(since)
-                || self.problems.iter().any(|problem| problem.is_open() && problem.is_about(finding))
         });
     }
 
@@ -193,10 +280,12 @@ impl FindingTracker {
         let now = input.view.at;
         // The rules find these again under the name, with what this host knows.
         self.problems.retain(|problem| !problem.latest.members.iter().any(|key| key.is_renamed(input.view)));
-        self.problems.retain_mut(|problem| {
-            problem.is_found = false;
+        self.problems.retain(|problem| {
             problem.life.ended_at().is_none_or(|at| now.duration_since(at).unsigned_abs() <= RECENT)
         });
+        for problem in &mut self.problems {
+            problem.is_found = false;
+        }
         let mut shown = Vec::new();
         for finding in found {
             if !finding.can_end() {
@@ -224,21 +313,13 @@ impl FindingTracker {
     fn add(&mut self, finding: Finding, now: Timestamp) -> Option<&TrackedProblem> {
         let episode = finding.life.episodes.last().copied().unwrap_or(Episode { from: now, to: now });
         let is_lasting = finding.life.is_lasting();
-        let mut paused =
-            self.problems.iter().filter(|p| matches!(p.life.stage, LifeStage::Recurring | LifeStage::Ended));
-        if !is_lasting && paused.any(|p| p.is_about(&finding) && p.life.last_at() >= Some(episode.from)) {
+        if !is_lasting && self.has_past_episode(&finding, episode) {
             return None;
         }
         let mut problem = match self.take_open(&finding) {
             Some(mut problem) => {
-                match problem.life.episodes.last_mut() {
-                    Some(last) if problem.life.stage != LifeStage::Recurring => {
-                        last.to = last.to.max(episode.to);
-                    }
-                    _ => add_episode(&mut problem.life, episode, now),
-                }
-                problem.keep_worst(&finding);
-                TrackedProblem { latest: finding, is_hidden: false, is_found: true, ..problem }
+                problem.continue_with(finding, episode, now);
+                problem
             }
             None => self.start(&finding, episode, now),
         };
@@ -248,6 +329,14 @@ impl FindingTracker {
         }
         self.problems.push(problem);
         self.problems.last()
+    }
+
+    fn has_past_episode(&self, finding: &Finding, episode: Episode) -> bool {
+        self.problems.iter().any(|problem| {
+            matches!(problem.life.stage, LifeStage::Recurring | LifeStage::Ended)
+                && problem.is_about(finding)
+                && problem.life.last_at() >= Some(episode.from)
+        })
     }
 
     /// Removes the open problems that `finding` continues, and returns the oldest.
@@ -260,46 +349,61 @@ impl FindingTracker {
                 && (finding.is_problem() || !problem.latest.is_problem())
         });
         let same = continued.filter(|problem| problem.latest.is_problem() == finding.is_problem());
-        same.min_by_key(|problem| problem.life.extent().map(|extent| extent.from))
+        same.min_by_key(TrackedProblem::started_at)
     }
 
     /// Starts a problem. From its third episode on, it replaces its earlier entries.
     fn start(&mut self, finding: &Finding, episode: Episode, now: Timestamp) -> TrackedProblem {
-        let is_earlier = |problem: &TrackedProblem| {
-            !problem.is_open()
-                && problem.is_about(finding)
-                && problem.latest.is_problem() == finding.is_problem()
-        };
-        let mut life = finding.life.clone();
-        life.episodes.pop();
-        // A rule of its own judges how often a member is defragmented.
-        if let Some(earlier) = self.problems.iter().rfind(|problem| is_earlier(problem))
-            && earlier.life.episodes.len() >= life.episodes.len()
-            && !finding.is_single_defragmentation()
-        {
-            life = earlier.life.clone();
-            life.episodes
-                .retain(|old| finding.has_own_times() || time_between(old.from, old.to) >= MIN_STATE_TIME);
-        }
+        let mut life = self.earlier_life(finding);
         add_episode(&mut life, episode, now);
-        let start = life.extent().map(|extent| extent.from);
         let mut problem = TrackedProblem::new(finding.clone(), life);
-        for earlier in self.problems.extract_if(.., |old| is_earlier(old) && old.life.last_at() >= start) {
+        let start = problem.started_at();
+        let replaced = self.problems.extract_if(.., |old| {
+            !old.is_open() && old.is_same_problem(finding) && old.life.last_at() >= start
+        });
+        for earlier in replaced {
             problem.keep_worst(&earlier.worst);
         }
         problem.keep_worst(finding);
         problem
     }
 
-    /// Keeps the client and the key range of each load, for the time after its end.
-    pub(super) fn keep_top_load(&mut self, findings: &[Finding], now: Timestamp) {
-        for finding in findings.iter().filter(|f| f.life.is_lasting() && !f.top_load.is_empty()) {
+    /// Returns the episodes before the newest: those of an ended entry, unless the rule knows more.
+    fn earlier_life(&self, finding: &Finding) -> Life {
+        let mut of_rule = finding.life.clone();
+        of_rule.episodes.pop();
+        // A rule of its own judges how often a member is defragmented.
+        if finding.is_single_defragmentation() {
+            return of_rule;
+        }
+        let ended = self.problems.iter().rfind(|old| !old.is_open() && old.is_same_problem(finding));
+        let Some(ended) = ended else { return of_rule };
+        if ended.life.episodes.len() < of_rule.episodes.len() {
+            return of_rule;
+        }
+        let mut life = ended.life.clone();
+        if !finding.has_own_times() {
+            life.episodes.retain(|episode| is_long_enough(*episode));
+        }
+        life
+    }
+
+    /// Keeps the limits and the top load of each finding, for the time after its end.
+    pub(super) fn keep_line_details(&mut self, findings: &[Finding], now: Timestamp) {
+        for finding in findings.iter().filter(|f| f.life.is_lasting()) {
+            let limits = &finding.context.settings.limits;
+            let top_load = &finding.context.load.top;
+            if limits.is_empty() && top_load.is_empty() {
+                continue;
+            }
+            let problem = self.problems.iter_mut().find(|p| p.is_found && p.latest.key == finding.key);
+            let Some(problem) = problem else { continue };
+            // A finding lasts for some time after its load. The top client of that time is a harmless one.
             let is_high = finding.life.last_at().is_some_and(|at| time_between(at, now) <= ONSET_DELAY);
-            if let Some(problem) =
-                self.problems.iter_mut().find(|p| p.is_found && p.latest.key == finding.key)
-                && (is_high || problem.top_load.is_empty())
-            {
-                problem.top_load.clone_from(&finding.top_load);
+            let is_first = problem.limits.is_empty() && problem.top_load.is_empty();
+            if is_high || is_first {
+                problem.limits.clone_from(limits);
+                problem.top_load.clone_from(top_load);
             }
         }
     }
@@ -307,23 +411,16 @@ impl FindingTracker {
     /// Keeps the culprit of each finding, for its pauses and for the time after its end.
     pub(super) fn keep_culprits(&mut self, findings: &[Finding]) {
         for problem in self.problems.iter_mut().filter(|problem| problem.is_found) {
-            let mut all = findings.iter().chain(findings.iter().flat_map(|f| &f.merged));
+            let mut all = findings.iter().chain(findings.iter().flat_map(Finding::parts));
             if let Some(finding) = all.find(|f| f.key == problem.latest.key) {
-                problem.culprit.clone_from(&finding.culprit);
+                problem.culprit = finding.culprit().cloned();
             }
         }
     }
 
     /// Returns the findings that have ended in the last hour.
     pub(super) fn ended(&self) -> Vec<Finding> {
-        let ended = self.problems.iter().filter(|problem| {
-            let time = problem.life.extent().map(|extent| time_between(extent.from, extent.to));
-            // The history has each stall, with its exact length.
-            !problem.is_open()
-                && !problem.latest.is_single_defragmentation()
-                && (problem.latest.has_own_times() || time >= Some(MIN_STATE_TIME))
-        });
-        ended.map(TrackedProblem::to_finding).collect()
+        self.problems.iter().filter(|p| p.is_listed_as_ended()).map(TrackedProblem::to_finding).collect()
     }
 
     /// Returns the signals and logs whose problem has not ended, and is not on screen.
@@ -337,13 +434,18 @@ impl FindingTracker {
     /// The result is `None` if it cannot end, or if a worse finding has replaced it.
     fn follow_up(&self, finding: &Finding) -> Option<Finding> {
         let own = &finding.parts()[0];
-        let same = self.problems.iter().filter(|problem| own.can_end() && problem.is_about(own));
-        let problem = same
-            .filter(|problem| problem.latest.is_problem() == own.is_problem())
-            .max_by_key(|problem| (problem.is_open(), problem.is_open() && problem.latest.key == own.key))?;
-        // An entry with fewer episodes is from an earlier time.
-        (problem.is_open() || problem.life.episodes.len() >= own.life.episodes.len())
-            .then(|| problem.to_finding())
+        if !own.can_end() {
+            return None;
+        }
+        let problem =
+            self.problems.iter().filter(|problem| problem.is_same_problem(own)).max_by_key(|problem| {
+                (problem.is_open(), problem.is_open() && problem.latest.key == own.key)
+            })?;
+        // An ended entry with fewer episodes is from an earlier time.
+        if !problem.is_open() && problem.life.episodes.len() < own.life.episodes.len() {
+            return None;
+        }
+        Some(problem.to_finding())
     }
 
     pub(super) fn set_clock(&mut self, by: SignedDuration) {

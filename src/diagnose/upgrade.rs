@@ -39,7 +39,7 @@ const MIN_3_6: Release = Release(3, 6, 11);
 
 fn add_finding(check: &mut UpgradeCheck, evidence: &ClusterEvidence, f: Finding) {
     let name = if f.kind == FindingKind::Downgrade { "downgrade" } else { f.key.rule.as_str() };
-    let line = itertools::join([&f.line()].into_iter().chain(&f.observations), "; ");
+    let line = itertools::join([f.line()].into_iter().chain(f.all_observations()), "; ");
     check.add(name, f.severity, line, f.next.with_flags(&evidence.connection)).kind = f.kind;
 }
 

@@ -50,7 +50,7 @@ impl Report {
             at.as_secs(),
             finding.severity.as_str(),
             finding.line(),
-            itertools::join(&finding.evidence, "; "),
+            itertools::join(finding.all_evidence(), "; "),
             if is_expected { "" } else { "  <- above a note" }
         ));
     }

@@ -1,17 +1,26 @@
-//! Gives each finding the value and the file of the settings that it is about.
+//! Gives a lasting finding the values and the files of the settings that it is about.
+//!
+//! Those are the settings that its rule, its signal, its cause or its steps name. Only the member of this host has
+//! known files, so a finding about other members gets none.
+//!
+//! Example: the member of this host is throttled. The finding gets `m1 has CPUQuota=10% in FILE`.
+//! That setting is a limit, so it also follows the line of the finding.
 
 use itertools::Itertools;
 
 use crate::diagnose::evidence::Evidence;
+use crate::diagnose::finding::reports::SettingsReport;
 use crate::diagnose::finding::{Finding, MemberKey};
 use crate::model::host::cores;
+use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::settings::place::{CPU_LIMIT, FILE_LIMIT, LIMITS, MEMORY_LIMIT};
 use crate::model::units::thousands;
 use crate::model::{ClusterEvidence, MemberView, Part, sentence};
 
-pub(super) fn add_settings(input: &Evidence<'_>, finding: &mut Finding) {
+pub(super) fn find_settings(input: &Evidence<'_>, finding: &Finding) -> SettingsReport {
+    let mut report = SettingsReport::default();
     if !finding.life.is_lasting() {
-        return;
+        return report;
     }
     let view = input.view;
     let names = setting_names(input, finding);
@@ -20,32 +29,55 @@ pub(super) fn add_settings(input: &Evidence<'_>, finding: &mut Finding) {
         && let Some(m) = finding.members.first().and_then(|key| key.find(view))
     {
         for name in &names {
-            let limit = limit_in_effect(view, m, name);
-            finding.observations.extend(limit.map(|limit| sentence!("the {name} of {} is {limit}", m)));
+            if let Some(limit) = limit_in_effect(view, m, name) {
+                report.observations.push(sentence!("the {name} of {} is {limit}", m));
+            }
         }
     }
-    let Some((etcd, m)) = view.local_row() else { return };
-    if !finding.members.is_empty() && !finding.members.contains(&MemberKey::of(m)) {
+    let Some((etcd, m)) = local_member_of(view, finding) else { return report };
+    for name in &names {
+        for place in etcd.settings.files.places.iter().filter(|place| place.name == *name) {
+            report.observations.push(sentence!("{} has {place}", m));
+            // The line of a load names its client, and has no room for a limit.
+            if LIMITS.contains(&name.as_str()) && !finding.needs_clients() {
+                report.limits.push(place.clone());
+            }
+        }
+    }
+    if names.iter().any(|name| name == MEMORY_LIMIT)
+        && let Some(size) = etcd.storage.db_size
+    {
+        report.observations.push(sentence!("the db size of {} is {size}", m));
+    }
+    report
+}
+
+/// Writes each flag in the steps as the user has written it, such as `ETCD_QUOTA_BACKEND_BYTES`.
+pub(super) fn respell_flags(view: &ClusterEvidence, finding: &mut Finding) {
+    if !finding.life.is_lasting() {
         return;
     }
-    let files = &etcd.settings.files;
-    for place in names.iter().flat_map(|name| files.places.iter().filter(move |place| place.name == *name)) {
-        finding.observations.push(sentence!("{} has {place}", m));
-        if LIMITS.contains(&place.name.as_str()) && !finding.needs_clients() {
-            finding.top_load.push(place.to_string());
+    let Some((etcd, _)) = local_member_of(view, finding) else { return };
+    finding.next = std::mem::take(&mut finding.next).map_parts(|part| {
+        if let Part::Flag(name) = &part
+            && let Some(place) = etcd.settings.files.place_of(name)
+        {
+            return Part::Words(place.spelling.to_string());
         }
-    }
-    if names.iter().any(|name| name == MEMORY_LIMIT) {
-        finding
-            .observations
-            .extend(etcd.storage.db_size.map(|size| sentence!("the db size of {} is {size}", m)));
-    }
-    finding.next = std::mem::take(&mut finding.next).map_parts(|part| match &part {
-        Part::Flag(name) => {
-            files.place_of(name).map_or(part.clone(), |p| Part::Words(p.spelling.to_string()))
-        }
-        _ => part,
+        part
     });
+}
+
+/// Returns the member of this host, if the finding is about it or about the whole cluster.
+fn local_member_of<'a>(
+    view: &'a ClusterEvidence,
+    finding: &Finding,
+) -> Option<(&'a LocalEtcd, &'a MemberView)> {
+    let (etcd, m) = view.local_row()?;
+    if !finding.members.is_empty() && !finding.members.contains(&MemberKey::of(m)) {
+        return None;
+    }
+    Some((etcd, m))
 }
 
 /// Returns the settings that the rule, the signal, the cause and the steps of a finding name.

@@ -16,7 +16,7 @@ use crate::model::{ClusterEvidence, MemberView, Severity};
 
 /// Returns the severity of the worst finding above a note that a member has about a resource.
 pub fn severity_of(findings: &[Finding], m: &MemberView, resource: Resource) -> Option<Severity> {
-    problems_of(findings, m).filter(|f| f.resource == Some(resource)).map(|f| f.severity).max()
+    problems_of(findings, m).filter(|f| f.resource() == Some(resource)).map(|f| f.severity).max()
 }
 
 /// Returns the findings above a note that are about a member.

@@ -195,7 +195,7 @@ fn large_file_with_little_data_gives_a_warning_with_its_memory() {
     let f = found(&view, "fragmented");
     assert_eq!((f.severity, f.next.action()), (Severity::Warning, Some(&Action::Defragment)), "{f:?}");
     assert!(f.line().contains("97%") && f.line().contains("1.41 GiB"), "{f:?}");
-    assert!(f.evidence[0].contains("45 MiB") && f.evidence[1].contains("1.65 GiB"), "{f:?}");
+    assert!(f.all_evidence()[0].contains("45 MiB") && f.all_evidence()[1].contains("1.65 GiB"), "{f:?}");
 }
 
 #[test]

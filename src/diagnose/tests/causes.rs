@@ -59,7 +59,7 @@ fn closed_peer_ports_explain_only_the_members_that_wait() {
         assert_eq!(rules(&diagnosed(&probed(states, ports, own))), expected, "{states:?} {ports:?}");
     }
     let found = diagnosed(&probed([NoLeader, NoLeader, Refused], only_first, Some(0)));
-    assert!(found[0].observations.iter().any(|line| line.member_names() == ["m3"]), "{found:#?}");
+    assert!(found[0].all_observations().iter().any(|line| line.member_names() == ["m3"]), "{found:#?}");
     assert!(found[0].next.member_names().contains(&"m3".into()), "{found:#?}");
 }
 
@@ -140,7 +140,7 @@ fn guessed_peer_url_needs_a_certificate_that_fits() {
     let found = diagnosed(&view);
     assert_eq!(rules(&found), [RuleId::PeerCertificateWrong]);
     assert_eq!(found[0].line().member_names(), ["m2", "m3"]);
-    assert!(found[0].observations.is_empty());
+    assert!(found[0].all_observations().is_empty());
 }
 
 /// In three hours, 200,000 revisions have filled this share of the quota.

@@ -7,7 +7,7 @@ use super::log::{group, log};
 use crate::advice::next_step::{Action, Means};
 use crate::diagnose::readings::resources::MemberResources;
 use crate::diagnose::{Diagnoser, Finding, FindingChange, Pane, Sources};
-use crate::model::host::usage::{BytesWritten, HostUsage, Resource};
+use crate::model::host::usage::{BytesWritten, ConsumerName, HostUsage, Resource};
 use crate::model::log::Cause;
 use crate::model::{Bytes, ClusterEvidence, MemberState};
 use crate::testing::{cluster_without_findings, host_usage, with_host, with_state};
@@ -33,13 +33,13 @@ fn worst(evidence: &ClusterEvidence) -> Finding {
 }
 
 fn culprit(finding: &Finding) -> Option<&str> {
-    finding.culprit.as_ref().map(|culprit| culprit.name.as_str())
+    finding.culprit().map(|culprit| culprit.label.as_str())
 }
 
 #[test]
 fn writer_is_named_and_only_a_workload_is_to_be_stopped() {
     let plain = worst(&slow_disk(2, Some(host_usage())));
-    assert_eq!((culprit(&plain), plain.pane, plain.observations.len()), (None, Pane::Host, 1));
+    assert_eq!((culprit(&plain), plain.shown_pane(), plain.all_observations().len()), (None, Pane::Host, 1));
 
     let of_pod = worst(&slow_disk(2, Some(with_writer(1))));
     assert_eq!(culprit(&of_pod), Some(POD));
@@ -91,6 +91,21 @@ fn culprit_stays_while_its_job_pauses() {
 }
 
 #[test]
+fn small_consumer_with_the_same_label_is_not_the_culprit() {
+    let container = ConsumerName::Container("export.service".into());
+    let service = ConsumerName::Service("container export.service".into());
+    let mut diagnoser = Diagnoser::default();
+    for (name, mib) in [(container.clone(), 118), (service, 2)] {
+        let mut usage = host_usage();
+        usage.consumers[1].name = name;
+        usage.consumers[1].disk.as_mut().unwrap().writes = Bytes(mib << 20);
+        assert_eq!(usage.culprit(Resource::Disk).unwrap().to_string(), "container export.service");
+        let finding = diagnoser.follow(&slow_disk(2, Some(usage)), &Sources::default()).findings.remove(0);
+        assert_eq!(finding.culprit().unwrap().consumer, container);
+    }
+}
+
+#[test]
 fn job_that_pauses_during_a_command_is_named_by_its_total() {
     for (mib, is_named) in [(96, true), (8, false)] {
         let mut usage = host_usage();
@@ -98,7 +113,7 @@ fn job_that_pauses_during_a_command_is_named_by_its_total() {
         usage.consumers[0].written = written(6);
         usage.consumers[1].written = written(mib);
         let finding = worst(&slow_disk(2, Some(usage)));
-        assert_eq!(finding.observations.iter().any(|line| line.to_string().contains(POD)), is_named);
+        assert_eq!(finding.all_observations().iter().any(|line| line.to_string().contains(POD)), is_named);
         assert_eq!(culprit(&finding), None);
     }
 }
@@ -127,6 +142,6 @@ fn busy_program_explains_a_wait_for_the_cpu_but_not_a_limit() {
         usage.consumers[1].cores = Some(3.1);
         evidence.host_usage = Some(Arc::new(Ok(usage)));
         let finding = worst(&evidence);
-        assert_eq!((culprit(&finding), finding.resource), (expected, Some(Resource::Cpu)));
+        assert_eq!((culprit(&finding), finding.resource()), (expected, Some(Resource::Cpu)));
     }
 }

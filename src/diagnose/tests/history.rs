@@ -195,7 +195,7 @@ fn many_revisions_without_compaction_are_a_warning() {
     assert_eq!(severities(&found(&piling(9)), "revisions_pile_up"), [Severity::Note]);
     let long = found(&piling(90));
     assert_eq!(severities(&long, "revisions_pile_up"), [Severity::Warning]);
-    assert!(long[0].evidence.iter().any(|e| e.contains("1 h 30 min")), "{long:#?}");
+    assert!(long[0].all_evidence().iter().any(|e| e.contains("1 h 30 min")), "{long:#?}");
     // Kubernetes compacts every 5 min. With many writes, many revisions are normal.
     let compacted = history_of(15 * 60, 15, |s, view| {
         let compacted = 50_000 * (1 + s / 300);
@@ -283,7 +283,7 @@ fn different_data_is_critical_and_names_the_member() {
     assert_eq!(check(&view, [7, 7, 7]), []);
     let found = check(&view, [7, 8, 7]);
     assert_eq!(severities(&found, "data_differs"), [Severity::Critical]);
-    assert_eq!((found[0].key.member, found[0].evidence.len()), (view.members[1].id, 4), "{found:#?}");
+    assert_eq!((found[0].key.member, found[0].all_evidence().len()), (view.members[1].id, 4), "{found:#?}");
     assert!(found[0].line().contains("m2"), "{found:#?}");
     let mut corrupt = view.clone();
     corrupt.alarms.push(Alarm { member: view.members[1].id.unwrap(), kind: AlarmKind::Corrupt });

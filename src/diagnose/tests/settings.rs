@@ -69,7 +69,7 @@ pub(super) fn place(name: &str, spelling: &str, value: &str) -> SettingPlace {
 }
 
 pub(super) fn has_place(finding: &Finding, place: &SettingPlace) -> bool {
-    finding.observations.iter().any(|line| line.contains(&place.to_string()))
+    finding.all_observations().iter().any(|line| line.contains(&place.to_string()))
 }
 
 #[test]

@@ -372,7 +372,7 @@ fn busy_cpu_shows_the_busiest_calls() {
     };
     let found = found(&observed(DAY, 5, |s, view| busy(view, s)));
     assert_eq!(found.iter().map(values).collect_vec(), ["cpu_use m2 90%"]);
-    assert!(found[0].observations[0].ends_with("Auth/Authenticate 21/s, KV/Put 20/s"), "{found:?}");
+    assert!(found[0].all_observations()[0].ends_with("Auth/Authenticate 21/s, KV/Put 20/s"), "{found:?}");
     let mut in_k3s = observed(DAY, 5, |s, view| busy(view, s));
     in_k3s.0.connection.installation = InstallationKind::K3s;
     assert_eq!(problems(&in_k3s), [""; 0]);
@@ -407,11 +407,11 @@ fn saturation_is_the_cause_of_slow_requests_and_another_note_is_only_evidence() 
         if ["cpu_limit", "swap"].contains(&name) {
             let problems = problems(&cluster);
             assert!(problems.len() == 1 && problems[0].starts_with(name), "{problems:?}");
-            assert!(!found(&cluster)[0].observations.contains(&"cause unknown".into()), "{name}");
+            assert!(!found(&cluster)[0].all_observations().contains(&"cause unknown".into()), "{name}");
             continue;
         }
         assert_eq!(problems(&cluster), ["slow_applies m2 20%"]);
-        let observations = &found(&cluster)[0].observations;
+        let observations = found(&cluster)[0].all_observations();
         assert_eq!(observations[1], reading(&cluster, name).describe_with_member(&cluster.0));
     }
 }
@@ -442,10 +442,10 @@ fn hung_member_gets_its_stall_as_the_cause_but_no_old_one() {
     let suspended = hung(|view, _| change_host(view, 1, |host| host.state = ProcessState::Suspended));
     assert!(suspended.next.commands()[0].starts_with("kill -CONT "), "{suspended:?}");
     let stalled = hung(|view, s| m2(view).wal_fsync = Some(fsyncs(s, u64::from(s > 195))));
-    assert_eq!((stalled.cause, stalled.observations.len()), (Some(Cause::SlowDisk), 0));
+    assert_eq!((stalled.cause, stalled.all_observations().len()), (Some(Cause::SlowDisk), 0));
     assert!(stalled.line().contains("8.2 s"), "{stalled:?}");
     let earlier = hung(|view, s| m2(view).wal_fsync = Some(fsyncs(s, u64::from(s > 155))));
-    assert_eq!((earlier.cause, earlier.observations.len()), (None, 1));
+    assert_eq!((earlier.cause, earlier.all_observations().len()), (None, 1));
 }
 
 #[test]

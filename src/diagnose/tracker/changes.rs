@@ -66,7 +66,7 @@ impl ReportedFindings {
         }
         for f in findings.iter().filter(|f| is_wanted(f)) {
             let weight = Weight::of(f);
-            let is_newly_traced = f.culprit.is_some() && !self.traced.contains(&f.key);
+            let is_newly_traced = f.culprit().is_some() && !self.traced.contains(&f.key);
             if is_newly_traced {
                 self.traced.push(f.key.clone());
             }

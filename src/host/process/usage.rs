@@ -377,8 +377,12 @@ fn is_member(pid: u32, process: &ProcessSample, members: &[u32]) -> bool {
 }
 
 fn is_essential(process: &ProcessSample, name: &ConsumerName) -> bool {
-    // A pod whose name is unknown can be in that namespace too.
-    let is_system_pod = matches!(name, ConsumerName::Pod(pod) if pod.raw().starts_with("kube-system/") || !pod.raw().contains('/'));
+    let is_system_pod = match name {
+        ConsumerName::Pod { namespace, .. } => namespace.raw() == "kube-system",
+        // It can be in that namespace too.
+        ConsumerName::UnnamedPod(_) => true,
+        _ => false,
+    };
     is_system_pod
         || process.is_kernel
         || matches!(process.name.as_str(), "etcd" | "init")

@@ -39,8 +39,12 @@ pub enum Resource {
 /// The name of a group of processes. It never contains a command line, which can have secrets.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ConsumerName {
-    /// `NAMESPACE/NAME`, or the start of its UID.
-    Pod(UntrustedText),
+    Pod {
+        namespace: UntrustedText,
+        name: UntrustedText,
+    },
+    /// A pod whose name is unknown. It has the start of its UID.
+    UnnamedPod(UntrustedText),
     /// Its name, or the start of its id.
     Container(UntrustedText),
     /// A systemd unit, with `.service`.
@@ -109,7 +113,8 @@ pub struct Consumer {
 impl fmt::Display for Consumer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.name, self.pid) {
-            (ConsumerName::Pod(name), _) => write!(f, "pod {name}"),
+            (ConsumerName::Pod { namespace, name }, _) => write!(f, "pod {namespace}/{name}"),
+            (ConsumerName::UnnamedPod(uid), _) => write!(f, "pod {uid}"),
             (ConsumerName::Container(name), _) => write!(f, "container {name}"),
             (ConsumerName::Service(name), _) => write!(f, "{name}"),
             (ConsumerName::Process(name), Some(pid)) => write!(f, "{name} (pid {pid})"),
@@ -132,11 +137,11 @@ impl Consumer {
 
     /// Like [`Self::label`], for a narrow column. A component of Kubernetes has no namespace.
     pub fn short_label(&self, host: Option<&MemberHost>) -> String {
-        if let ConsumerName::Pod(pod) = &self.name
-            && let Some(("kube-system", name)) = pod.raw().split_once('/')
-            && name.starts_with("kube-")
+        if let ConsumerName::Pod { namespace, name } = &self.name
+            && namespace.raw() == "kube-system"
+            && name.raw().starts_with("kube-")
         {
-            return printable(name).into_owned();
+            return name.to_string();
         }
         self.label(host)
     }

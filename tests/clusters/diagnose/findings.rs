@@ -125,7 +125,7 @@ async fn full_quota_and_failed_requests_are_found() {
         let line = line.to_string();
         line.starts_with("explains: ") && line.contains("KV/Put calls fail")
     };
-    diagnosis_watch.wait_for_finding("alarm_nospace", |f| f.evidence.iter().any(has_failed_puts)).await;
+    diagnosis_watch.wait_for_finding("alarm_nospace", |f| f.all_evidence().iter().any(has_failed_puts)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

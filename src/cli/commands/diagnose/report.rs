@@ -306,8 +306,8 @@ impl<'k> DiagnosisReport<'k> {
 
 /// The consumers of a host need a second reading, so the first answer lacks them.
 fn has_same_advice(a: &Finding, b: &Finding) -> bool {
-    let has_same_consumers =
-        a.culprit.is_some() == b.culprit.is_some() && a.observations.len() == b.observations.len();
+    let has_same_consumers = a.culprit().is_some() == b.culprit().is_some()
+        && a.all_observations().len() == b.all_observations().len();
     a.next == b.next && (!b.needs_usage() || has_same_consumers)
 }
 

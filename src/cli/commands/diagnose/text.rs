@@ -47,14 +47,14 @@ pub(super) fn format_findings(
             out += &format_steps(evidence, &show, keys);
             continue;
         }
-        out += &paragraphs(&" ".repeat(10), &f.observations);
+        out += &paragraphs(&" ".repeat(10), f.all_observations());
         if !f.next.copies().is_empty() && !tables.contains(&f.next.copies()) {
             tables.push(f.next.copies());
             out += &format!("\n{}\n", prefixed("", format_copies(f.next.copies(), explain)));
         }
         out += &format_steps(evidence, &f.next, keys);
         if explain {
-            out += &paragraphs("  ", &f.evidence);
+            out += &paragraphs("  ", f.all_evidence());
             out += &paragraph("  ", f.meaning);
             out.push_str(&format!("  name: {}\n", f.key.rule.as_str()));
         }

@@ -67,7 +67,7 @@ pub(super) async fn watch(settings: &Settings, access: ConnectionOptions, keys: 
         for (event, finding) in collector.diagnoser.take_changes(&findings, |_| true) {
             let next = match event {
                 FindingChange::Over => String::new(),
-                _ => format_steps(&view, &finding.next, keys) + &paragraphs("  ", &finding.observations),
+                _ => format_steps(&view, &finding.next, keys) + &paragraphs("  ", finding.all_observations()),
             };
             let change = format!("{event:<7}  {:<8}", finding.severity.as_str());
             let text = row(&[&time, &change], finding.full_line()) + &next;

@@ -71,7 +71,8 @@ impl PrometheusOfLab {
         let next = format!("run {} (e shows more)", self.commands[2].1);
         let lines =
             self.commands.iter().flat_map(|(purpose, command)| [format!("{purpose}:"), command.clone()]);
-        let evidence = lines.map(Into::into).collect();
-        Finding { evidence, ..Finding::new(RuleId::Prometheus, None, Severity::Note, line, next, meaning) }
+        let mut notice = Finding::new(RuleId::Prometheus, None, Severity::Note, line, next, meaning);
+        notice.extend_evidence(lines);
+        notice
     }
 }

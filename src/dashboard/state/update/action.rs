@@ -112,7 +112,12 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
 fn back(state: &mut State) {
     let has_result = state.shown.operations.on_screen(state.screen).is_some_and(|o| !o.is_running());
     if let Some(page) = state.details.take() {
-        if state.charts.evidence.as_ref().is_some_and(|shown| shown.finding.pane == Pane::MemberDetails) {
+        if state
+            .charts
+            .evidence
+            .as_ref()
+            .is_some_and(|shown| shown.finding.shown_pane() == Pane::MemberDetails)
+        {
             navigation::close_evidence(state);
         } else if let DetailsPage::Member(origin) = page
             && origin != state.screen

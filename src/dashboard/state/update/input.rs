@@ -58,7 +58,7 @@ pub(super) fn on_key(state: &mut State, key: Key) {
 }
 
 fn is_explained(state: &State) -> bool {
-    let pane = state.charts.evidence.as_ref().map(|shown| shown.finding.pane);
+    let pane = state.charts.evidence.as_ref().map(|shown| shown.finding.shown_pane());
     pane == Some(Pane::Explanation) && matches!(state.overlay, Some(Overlay::Explain { .. }))
 }
 

@@ -228,7 +228,7 @@ fn show_evidence_of(state: &mut State, selected: Option<&FindingKey>) {
     let view = &state.shown.view;
     let mut members = finding.members.iter().filter_map(|key| key.find(view));
     let first = members.find(|m| !finding.needs_usage() || view.is_local(m));
-    if let Some(key) = first.or_else(|| fullest_member(state, finding.pane)).and_then(ListRow::key) {
+    if let Some(key) = first.or_else(|| fullest_member(state, finding.shown_pane())).and_then(ListRow::key) {
         list::select_member(state, key);
     }
     // A live cluster stays at the current time, because an earlier header would hide the problem.
@@ -241,7 +241,7 @@ fn show_evidence_of(state: &mut State, selected: Option<&FindingKey>) {
 }
 
 fn open_pane(state: &mut State, finding: &Finding) {
-    match finding.pane {
+    match finding.shown_pane() {
         Pane::Explanation => explain(state),
         Pane::MemberDetails => open_member(state),
         Pane::Host => show(state, Screen::Host),

@@ -90,10 +90,10 @@ pub(super) fn on_view(state: &mut State, mut evidence: Arc<ClusterEvidence>) {
             FindingChange::Found => events.push(finding_event(&evidence, &f.key, f.severity, f.line())),
             _ => {}
         }
-        if let Some(culprit) = f.culprit
+        if let Some(culprit) = f.culprit()
             && change != FindingChange::Over
         {
-            events.push(finding_event(&evidence, &f.key, Severity::Note, culprit.line));
+            events.push(finding_event(&evidence, &f.key, Severity::Note, culprit.line.clone()));
         }
     }
     events.retain(|event| !is_explained_slowness(event, &before, &evidence, &findings));

@@ -42,7 +42,8 @@ fn list_sections(state: &State, columns: u16) -> Vec<ListSection<'_>> {
     findings.retain(|f| state.screen != Screen::Keys || f.is_about_keys() || Some(&f.key) == opened);
     findings.sort_by_key(|f| (Some(&f.key) != opened, f.can_wait));
     for f in findings {
-        let mut details = labelled("evidence", f.evidence.iter().map(|line| render(state, line)), columns);
+        let mut details =
+            labelled("evidence", f.all_evidence().iter().map(|line| render(state, line)), columns);
         details.extend(labelled("why", [muted(f.meaning)].into_iter(), columns));
         all.push(ListSection { finding: Some(f), lines: finding_lines(state, f, columns), details });
     }
@@ -79,7 +80,11 @@ fn finding_lines(state: &State, finding: &Finding, columns: u16) -> Vec<StyledLi
         }
         None => hang(marked(mark, ""), styled(render(state, &finding.line()), mark.style()), columns),
     };
-    lines.extend(labelled("found", finding.observations.iter().map(|line| render(state, line)), columns));
+    lines.extend(labelled(
+        "found",
+        finding.all_observations().iter().map(|line| render(state, line)),
+        columns,
+    ));
     for row in format_copies(finding.next.copies(), true).into_iter().map(StyledLine::from) {
         // Wrapping would remove the spaces before a column.
         lines.extend(if width(&row) <= columns { vec![row] } else { wrap(row, columns) });
@@ -149,7 +154,8 @@ fn draw_list(state: &State, area: Rect, surface: &mut Surface, position: usize) 
         }
     }
     let first = selection.start.min(selection.end.saturating_sub(rows)) + offset;
-    surface.layout.selected_finding = finding.filter(|f| f.pane != Pane::Explanation).map(|f| f.key.clone());
+    surface.layout.selected_finding =
+        finding.filter(|f| f.shown_pane() != Pane::Explanation).map(|f| f.key.clone());
     let open = surface
         .layout
         .selected_finding

@@ -26,7 +26,7 @@ fn listed(state: &State) -> Vec<&Finding> {
     if state.shown.view.outage().is_some() {
         // No space can be reclaimed now. Other problems may be a cause of the outage.
         findings.retain(|f| {
-            f.severity == Severity::Critical || f.is_problem() && !matches!(f.pane, Pane::Sizes(_))
+            f.severity == Severity::Critical || f.is_problem() && !matches!(f.shown_pane(), Pane::Sizes(_))
         });
         return findings;
     }

@@ -52,7 +52,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
         other_host::draw(state, panes, rows[3], surface, m);
     }
     if let Some(finding) = worst_problem(state).filter(|f| f.members.contains(&MemberKey::of(m)))
-        && let Some(resource) = finding.resource
+        && let Some(resource) = finding.resource()
     {
         let pane = match panes.iter().find(|(other, _)| *other == resource) {
             Some((_, [chart, _])) => *chart,

@@ -25,7 +25,9 @@ const LOG_CAPTION: &str = "A majority saves an entry, the leader commits it, eac
 const PAGES_CAPTION: &str = "A compaction frees pages. Only a defragmentation shrinks the file.";
 
 pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
-    if let Some(Pane::Sizes(threshold)) = state.charts.evidence.as_ref().map(|shown| shown.finding.pane) {
+    if let Some(Pane::Sizes(threshold)) =
+        state.charts.evidence.as_ref().map(|shown| shown.finding.shown_pane())
+    {
         let pages = members::pages_table(state, area);
         let [list, chart] = stack(state, area, [pages.height(), MIN_CHART_ROWS], 1);
         pages.draw(state, list, surface);

@@ -106,7 +106,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
         let pane = match finding.kind {
             FindingKind::Alarm(_) => grid.alarms,
             _ if finding.is_outage() && !grid.raft.is_empty() => grid.raft,
-            _ if matches!(finding.pane, Pane::Sizes(_)) && !grid.storage.is_empty() => grid.storage,
+            _ if matches!(finding.shown_pane(), Pane::Sizes(_)) && !grid.storage.is_empty() => grid.storage,
             _ if signal_of(finding).is_some() && !chart_of_finding.is_empty() => chart_of_finding,
             _ if finding.members.is_empty() && !finding.is_outage() => grid.findings,
             _ => grid.members,
@@ -222,7 +222,8 @@ fn draw_chart_rows(
     let areas: Vec<_> = rows.iter().flat_map(|row| beside(state, *row, [Fill(1); 2])).collect();
     let worst = worst_problem(state);
     let wanted = worst.and_then(signal_of).map(|signal| signal.name);
-    let wanted = wanted.or(worst.filter(|f| matches!(f.pane, Pane::Sizes(_))).map(|_| names::DB_SIZE));
+    let wanted =
+        wanted.or(worst.filter(|f| matches!(f.shown_pane(), Pane::Sizes(_))).map(|_| names::DB_SIZE));
     let mut signals = vec![names::WRITES, names::FSYNC, names::DB_SIZE, names::CPU];
     signals.truncate(areas.len());
     if let Some(extra) =

@@ -96,13 +96,13 @@ fn seven_members_under_load_match_stored_screens() {
 fn finding_about_load_names_a_busy_client_and_the_key_range_outside_its_line() {
     let mut s = loaded();
     let finding = |s: &State| {
-        s.shown.findings.iter().find(|f| f.pane == Pane::Clients(ClientOrder::Reads)).unwrap().clone()
+        s.shown.findings.iter().find(|f| f.shown_pane() == Pane::Clients(ClientOrder::Reads)).unwrap().clone()
     };
     let busy = finding(&s);
-    assert_eq!(busy.top_load, ["top client: 10.0.4.17", "slow: list /registry/pods/"]);
+    assert_eq!(busy.line_details(), ["top client: 10.0.4.17", "slow: list /registry/pods/"]);
     for name in ["10.0.4.17", "/registry/pods/"] {
         assert!(
-            !busy.line().contains(name) && busy.observations.iter().any(|line| line.contains(name)),
+            !busy.line().contains(name) && busy.all_observations().iter().any(|line| line.contains(name)),
             "{busy:?}"
         );
         assert!(s.shown.timeline.iter().all(|event| !event.line.contains(name)));
@@ -111,7 +111,7 @@ fn finding_about_load_names_a_busy_client_and_the_key_range_outside_its_line() {
         let others = view.known_clients(&view.members[0])[1..].to_vec();
         view.of_mut(0).clients = Some(Arc::new(Ok(others)));
     });
-    assert_eq!(finding(&s).top_load, ["slow: list /registry/pods/"]);
+    assert_eq!(finding(&s).line_details(), ["slow: list /registry/pods/"]);
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn evidence_key_opens_each_pane_and_esc_returns() {
         let mut s = state(&[view]);
         press(&mut s, "G");
         let finding = &mut s.shown.findings[0];
-        finding.pane = pane;
+        finding.set_pane(pane);
         finding.signal = Some(("round_trip", None));
         let place = |s: &State| (s.screen, s.overlay.is_some(), s.details.is_some());
         press(&mut s, "f");
@@ -263,7 +263,8 @@ fn finding_about_load_blames_no_small_client_and_no_other_requests() {
             view.of_mut(0).clients = Some(Arc::new(Ok(vec![small])));
             view.of_mut(0).log = Some(Arc::new(Ok(log)));
         });
-        let finding = s.shown.findings.iter().find(|f| f.pane == Pane::Clients(ClientOrder::Reads)).unwrap();
+        let finding =
+            s.shown.findings.iter().find(|f| f.shown_pane() == Pane::Clients(ClientOrder::Reads)).unwrap();
         assert_eq!(finding.full_line(), finding.line());
     }
 }

@@ -227,7 +227,7 @@ fn nospace_has_no_second_finding_about_space() {
     assert_eq!(views.len(), 24);
     for view in views {
         let s = state(&[view]);
-        let about_space = s.shown.findings.iter().filter(|f| matches!(f.pane, Pane::Sizes(_)));
+        let about_space = s.shown.findings.iter().filter(|f| matches!(f.shown_pane(), Pane::Sizes(_)));
         assert_eq!(about_space.map(|f| f.key.rule).collect::<Vec<_>>(), [RuleId::AlarmNospace]);
     }
 }
@@ -273,7 +273,7 @@ fn outage_that_has_ended_is_one_row() {
     }
     let [ended] = s.shown.ended_findings.as_slice() else { panic!("{:#?}", s.shown.ended_findings) };
     assert_eq!(ended.line(), "the quorum was lost");
-    assert!(ended.observations.iter().any(|line| *line == "m2 refused connections"), "{ended:#?}");
+    assert!(ended.all_observations().iter().any(|line| *line == "m2 refused connections"), "{ended:#?}");
 }
 
 #[test]

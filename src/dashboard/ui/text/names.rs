@@ -121,7 +121,7 @@ fn problem_label(finding: &Finding) -> &'static str {
     match (finding.kind, finding.cause, finding.layer) {
         (FindingKind::Alarm(kind), ..) => kind.as_str(),
         (FindingKind::Fragmentation, ..) => "fragmented",
-        _ if matches!(finding.pane, Pane::Sizes(_)) => "near quota",
+        _ if matches!(finding.shown_pane(), Pane::Sizes(_)) => "near quota",
         (_, Some(Cause::SlowDisk), _) => "slow disk",
         (_, Some(Cause::DiskFull), _) => "disk space",
         (.., Some(Layer::Process)) => "process",

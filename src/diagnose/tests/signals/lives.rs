@@ -72,7 +72,7 @@ fn only_a_writer_of_similar_size_replaces_the_culprit() {
         });
         assert_eq!(values(&all[&190].findings[0]), "commit m2 600 ms");
         let findings = all.values().flat_map(|d| d.findings.iter().chain(&d.ended));
-        let culprits = findings.filter_map(|f| Some(f.culprit.as_ref()?.name.as_str()));
+        let culprits = findings.filter_map(|f| Some(f.culprit()?.label.as_str()));
         assert_eq!(culprits.unique().collect_vec(), expected);
     }
 }

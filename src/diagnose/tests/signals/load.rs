@@ -45,7 +45,7 @@ fn large_read_is_a_note_only_while_it_is_repeated() {
         let found = found(&observed(DAY, 5, |_, view| log_lists(view, ages, mib, kind)));
         let expected = Vec::from_iter(is_found.then(|| ("large_reads m2 19 MiB".to_owned(), Severity::Note)));
         assert_eq!(found.iter().map(|f| (values(f), f.severity)).collect_vec(), expected, "{ages:?} {mib}");
-        assert!(found.iter().all(|f| f.top_load == ["slow: list /registry/pods/"]), "{found:?}");
+        assert!(found.iter().all(|f| f.line_details() == ["slow: list /registry/pods/"]), "{found:?}");
     }
 }
 

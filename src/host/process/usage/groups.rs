@@ -35,8 +35,8 @@ impl ProcessGroup {
     /// Returns the name that `kubectl`, `docker` or `systemctl` shows, or else the start of its id.
     pub fn resolve_name(&self, host: &HostFiles) -> ConsumerName {
         match &self.id {
-            ConsumerName::Pod(uid) => {
-                ConsumerName::Pod(pod_name(host, uid.raw()).unwrap_or_else(|| uid.raw()[..8].into()).into())
+            ConsumerName::UnnamedPod(uid) => {
+                pod_name(host, uid.raw()).unwrap_or_else(|| ConsumerName::UnnamedPod(uid.raw()[..8].into()))
             }
             ConsumerName::Container(id) => {
                 let name = stored_container_name(host, id.raw());
@@ -68,18 +68,24 @@ fn parse_workload(cgroup: &str) -> Option<ConsumerName> {
         && matches!(uid.len(), 32 | 36)
         && uid.chars().all(|c| c.is_ascii_hexdigit() || matches!(c, '-' | '_'))
     {
-        return Some(ConsumerName::Pod(uid.replace('_', "-").into()));
+        return Some(ConsumerName::UnnamedPod(uid.replace('_', "-").into()));
     }
     let id = stem.rsplit('-').next()?;
     let is_container = id.len() == 64 && id.chars().all(|c| c.is_ascii_hexdigit());
     is_container.then(|| ConsumerName::Container(id.into()))
 }
 
-fn pod_name(host: &HostFiles, uid: &str) -> Option<String> {
+fn pod_name(host: &HostFiles, uid: &str) -> Option<ConsumerName> {
     responding_entries(&host.path(POD_LOGS)).find_map(|directory| {
         let directory = file_name(&directory);
         let (namespace, name, own_uid) = directory.split('_').collect_tuple()?;
-        (own_uid == uid).then(|| format!("{namespace}/{}", without_node(name, &host.host_name)))
+        if own_uid != uid {
+            return None;
+        }
+        Some(ConsumerName::Pod {
+            namespace: namespace.into(),
+            name: without_node(name, &host.host_name).into(),
+        })
     })
 }
 
@@ -105,7 +111,7 @@ mod tests {
     fn each_driver_leads_to_the_same_group() {
         let id = "ab".repeat(32);
         let slice_uid = UID.replace('-', "_");
-        let pod = Some(ConsumerName::Pod(UID.into()));
+        let pod = Some(ConsumerName::UnnamedPod(UID.into()));
         let container = Some(ConsumerName::Container(id.as_str().into()));
         let service = Some(ConsumerName::Service("export.service".into()));
         for (cgroups, expected) in [
@@ -130,9 +136,12 @@ mod tests {
         let host = HostFiles::tree(root.path(), "m1");
         let group = ProcessGroup::find(&format!("0::/kubepods/pod{UID}/container\n")).unwrap();
         assert_eq!(group.cgroups, format!("0::/kubepods/pod{UID}"));
-        assert_eq!(group.resolve_name(&host), ConsumerName::Pod("0f6a1c52".into()));
+        assert_eq!(group.resolve_name(&host), ConsumerName::UnnamedPod("0f6a1c52".into()));
         std::fs::create_dir_all(host.path(POD_LOGS).join(format!("logging_loki-0_{UID}"))).unwrap();
-        assert_eq!(group.resolve_name(&host), ConsumerName::Pod("logging/loki-0".into()));
+        assert_eq!(
+            group.resolve_name(&host),
+            ConsumerName::Pod { namespace: "logging".into(), name: "loki-0".into() }
+        );
         assert_eq!(without_node("kube-apiserver-cp1.example.com", "cp1"), "kube-apiserver");
     }
 }

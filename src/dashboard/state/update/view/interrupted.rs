@@ -57,6 +57,10 @@ fn finding(state: &State) -> Option<Finding> {
         down. etcd finishes a call that was sent, and the dashboard shows the current state of the \
         members. Nothing resumes by itself: etcdtop makes a new plan for the remaining steps, and you \
         confirm it.";
-    let finding = Finding::new(RULE, None, severity, line, next, meaning).with_subject(open.plan.to_string());
-    Some(Finding { observations: Vec::from_iter(obstacle.map(Into::into)), ..finding })
+    let mut finding =
+        Finding::new(RULE, None, severity, line, next, meaning).with_subject(open.plan.to_string());
+    if let Some(obstacle) = obstacle {
+        finding.add_observation(obstacle);
+    }
+    Some(finding)
 }

@@ -79,9 +79,9 @@ fn choose_rows<'a>(
     {
         ranked.swap(room - 1, position);
     }
-    let blaming =
-        problems_of(&state.shown.findings, m).find(|f| f.resource == Some(resource) && f.culprit.is_some());
-    let culprit = blaming.and_then(|finding| Some((finding.culprit.as_ref()?, finding.severity)));
+    let blaming = problems_of(&state.shown.findings, m)
+        .find(|f| f.resource() == Some(resource) && f.culprit().is_some());
+    let culprit = blaming.and_then(|finding| Some((finding.culprit()?, finding.severity)));
     let rows = ranked.into_iter().take(room).map(|consumer| {
         let member = view.members.iter().find(|other| {
             view.known_host(other).is_some_and(|host| consumer.name == ConsumerName::Etcd(host.pid))
@@ -91,7 +91,7 @@ fn choose_rows<'a>(
             (Some(member), _) => {
                 (styled(text, member_style(state, member.id)), member_style(state, member.id))
             }
-            (_, Some((culprit, severity))) if culprit.name == consumer.to_string() => {
+            (_, Some((culprit, severity))) if culprit.consumer == consumer.name => {
                 (marked(severity, text), Mark::from(severity).color())
             }
             _ => (styled(text, PLAIN), NEUTRAL),

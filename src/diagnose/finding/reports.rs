@@ -1,0 +1,70 @@
+//! The results of the stages of the incident. Each stage makes one value, and the finding stores it.
+
+use crate::advice::next_step::NextStep;
+use crate::model::Sentence;
+use crate::model::host::clients::ClientName;
+use crate::model::host::settings::place::SettingPlace;
+use crate::model::host::usage::{ConsumerName, Resource};
+
+/// The service, pod, container or program that takes a resource from etcd.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Culprit {
+    /// Its identity. Compare this, because two consumers can have the same label.
+    pub consumer: ConsumerName,
+    /// The displayed name, such as `dd (pid 7)`.
+    pub label: String,
+    /// Its use, as a sentence. The timeline and recordings have this sentence, and no other consumer.
+    pub line: Sentence,
+    /// `None` if the user must not stop it.
+    pub step: Option<NextStep>,
+    pub resource: Resource,
+    /// Its highest use during this finding: bytes per second, cores or bytes.
+    pub peak: f64,
+}
+
+/// The result of the search for the consumers of a disk, the CPUs or the memory.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ResourceReport {
+    pub resource: Resource,
+    /// Whether the cause or the signal of the finding names the resource. Otherwise it is only suspected.
+    pub is_proven: bool,
+    /// Whether a member of the finding runs on this host. Only such a member has a culprit.
+    pub is_on_this_host: bool,
+    pub culprit: Option<Culprit>,
+    /// What the culprit and the top consumer use. These lines stand before those of the rule.
+    pub culprit_observations: Vec<Sentence>,
+    /// What the host shows without a culprit.
+    pub other_observations: Vec<Sentence>,
+    /// To stop the culprit, or to look for it.
+    pub steps: NextStep,
+}
+
+/// The values and files of the settings that a finding is about.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SettingsReport {
+    pub observations: Vec<Sentence>,
+    /// The limits of the process among them, such as `CPUQuota=10% in FILE`. They follow the line.
+    pub limits: Vec<SettingPlace>,
+}
+
+/// The source of a load.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct LoadReport {
+    pub observations: Vec<Sentence>,
+    /// It follows the line. Empty if the load may be an effect.
+    pub top: TopLoad,
+}
+
+/// The client and the requests that cause a load.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TopLoad {
+    pub client: Option<ClientName>,
+    /// Their kind and key range, such as `list /registry/pods/`.
+    pub slow_requests: Option<String>,
+}
+
+impl TopLoad {
+    pub const fn is_empty(&self) -> bool {
+        self.client.is_none() && self.slow_requests.is_none()
+    }
+}
