@@ -1,5 +1,11 @@
 //! The findings that have ended in the last hour, and the restarts, elections and stalls that were no finding.
+//!
+//! An event is listed once. A counter or a log line is left out if an ended finding covers it. A lost leader and
+//! a lost connection are left out if a restart explains them. Events with the same member and text share a row.
+//!
+//! Example: m2 restarts, and m1 logs that it has lost its connection to m2. The list has only the start of m2.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use itertools::Itertools;
@@ -68,19 +74,11 @@ pub fn list_recent_events(
         diagnosis.ended.iter().filter(|f| evidence.outage().is_none() || f.layer != Some(Layer::Requests));
     all.extend(over.filter_map(RecentEvent::from_finding));
     for m in &evidence.members {
-        let started_at = m.metrics.as_ref().and_then(|sample| sample.started_at);
         if let Some(log) = evidence.log_of(m) {
-            all.extend(from_log(evidence, m, log, history, &ended));
-            if log.times_of(LogEvent::Started).next().is_some() {
-                continue;
-            }
+            all.extend(from_logged_events(evidence, m, log));
+            all.extend(from_logged_warnings(evidence, m, log, history, &ended));
         }
-        let text = if is_rolling_restart(evidence) {
-            "started (rolling restart, probably planned)"
-        } else {
-            "started"
-        };
-        all.extend(started_at.map(|at| RecentEvent::new(at, m.label(), text.into())));
+        all.extend(from_start_time(evidence, m));
     }
     all.extend(from_files(evidence));
     all.extend(from_defragmentations(evidence, history));
@@ -88,18 +86,16 @@ pub fn list_recent_events(
         let cause = if history.has_maintenance_at(at) { " (during our operation)" } else { "" };
         all.push(RecentEvent::new(at, evidence.name_of(id), format!("became the leader{cause}")));
     }
-    // All members count the same elections.
-    let counted = diagnosis.signals.iter().filter(|r| matches!(r.signal.measure, Measure::Events(..)));
-    let counted =
-        counted.filter_map(|reading| Some((reading, from_counter(evidence, history, reading, &ended)?)));
-    let distinct = counted.unique_by(|(r, _)| {
-        (r.signal.name, r.subject_label(evidence), (!r.signal.is_of_cluster()).then_some(&r.member))
-    });
-    all.extend(distinct.map(|(_, event)| event));
+    all.extend(from_counters(evidence, history, &diagnosis.signals, &ended));
     all.retain(|event| time_between(event.at, evidence.at) <= RECENT);
     all.sort_by_key(|event| event.at);
+    fold_repeats(all)
+}
+
+/// A repeated event stands at its last time.
+fn fold_repeats(events: Vec<RecentEvent>) -> Vec<RecentEvent> {
     let mut folded = Vec::<RecentEvent>::new();
-    for mut event in all {
+    for mut event in events {
         if let Some(index) =
             folded.iter().position(|old| old.member == event.member && old.text == event.text)
         {
@@ -110,6 +106,17 @@ pub fn list_recent_events(
         folded.push(event);
     }
     folded
+}
+
+/// Returns the start from the metrics, unless the log has a start, which says more.
+fn from_start_time(evidence: &ClusterEvidence, m: &MemberView) -> Option<RecentEvent> {
+    if evidence.log_of(m).is_some_and(|log| log.times_of(LogEvent::Started).next().is_some()) {
+        return None;
+    }
+    let started_at = m.metrics.as_ref()?.started_at?;
+    let text =
+        if is_rolling_restart(evidence) { "started (rolling restart, probably planned)" } else { "started" };
+    Some(RecentEvent::new(started_at, m.label(), text.into()))
 }
 
 /// A change also counts if a restart has followed it. The installation of the member does not.
@@ -140,7 +147,7 @@ fn from_defragmentations(evidence: &ClusterEvidence, history: &ClusterHistory) -
         if let [shortest, .., longest] = stalls[..]
             && stalls.len() > MAX_DEFRAGMENTATION_ROWS
         {
-            let range = [shortest, longest].map(latency).iter().dedup().join(" to ");
+            let range = describe_range(shortest, longest);
             let planned = if known.is_planned { "planned " } else { "" };
             event.text = format!("stalled for {range} in a {planned}defragmentation");
             event.count = known.count.into();
@@ -153,6 +160,12 @@ fn from_defragmentations(evidence: &ClusterEvidence, history: &ClusterHistory) -
     events
 }
 
+fn describe_range(shortest: Duration, longest: Duration) -> String {
+    let from = latency(shortest);
+    let to = latency(longest);
+    if from == to { from } else { format!("{from} to {to}") }
+}
+
 /// Returns whether a finding covers this member at this time.
 fn covers(finding: &Finding, member: &MemberKey, at: Timestamp) -> bool {
     finding.members.iter().chain(&finding.peers).contains(member)
@@ -160,6 +173,25 @@ fn covers(finding: &Finding, member: &MemberKey, at: Timestamp) -> bool {
             .life
             .extent()
             .is_some_and(|extent| extent.from <= at && time_between(extent.to, at) <= SPREAD_TIME)
+}
+
+fn from_counters(
+    evidence: &ClusterEvidence,
+    history: &ClusterHistory,
+    readings: &[Reading],
+    ended: &[&Finding],
+) -> Vec<RecentEvent> {
+    let mut events = Vec::new();
+    let mut listed = HashSet::new();
+    for reading in readings.iter().filter(|r| matches!(r.signal.measure, Measure::Events(..))) {
+        let Some(event) = from_counter(evidence, history, reading, ended) else { continue };
+        // All members count the same elections.
+        let member = if reading.signal.is_of_cluster() { None } else { Some(&reading.member) };
+        if listed.insert((reading.signal.name, reading.subject_label(evidence), member)) {
+            events.push(event);
+        }
+    }
+    events
 }
 
 fn from_counter(
@@ -170,22 +202,25 @@ fn from_counter(
 ) -> Option<RecentEvent> {
     let m = reading.member.find(evidence)?;
     let name = reading.signal.name;
-
-    let findings = ended.iter().filter(|f| f.signal.as_ref().is_some_and(|(other, _)| *other == name));
-    let periods = within(history.periods_of(m.id?, name, &reading.subject), RECENT, evidence.at)
-        .iter()
-        .filter(|period| {
-            period.is_dated
-                && period.sum > 0.0
-                && !(reading.signal.is_of_link() && is_near_start(evidence, None, period.from))
-                && !findings.clone().any(|f| covers(f, &reading.member, period.to))
-        });
-    let periods = periods.collect_vec();
-    let (first, last) = periods.first().zip(periods.last())?;
+    let findings =
+        ended.iter().filter(|f| f.signal.as_ref().is_some_and(|(other, _)| *other == name)).collect_vec();
+    let mut periods = Vec::new();
+    for period in within(history.periods_of(m.id?, name, &reading.subject), RECENT, evidence.at) {
+        if !period.is_dated || period.sum <= 0.0 {
+            continue;
+        }
+        let is_from_restart = reading.signal.is_of_link() && is_near_start(evidence, None, period.from);
+        if !is_from_restart && !findings.iter().any(|f| covers(f, &reading.member, period.to)) {
+            periods.push(period);
+        }
+    }
+    let first = periods.first()?;
+    let last = periods.last()?;
     let text = reading.describe_events(evidence, increase(periods.iter().copied()));
     Some(RecentEvent { first_at: first.from, ..RecentEvent::new(last.to, m.label(), text) })
 }
 
+/// All members have started in the last hour, one after the other, and the first has seen the others stop.
 fn is_rolling_restart(view: &ClusterView) -> bool {
     let samples = view.members.iter().filter_map(|m| m.metrics.as_deref());
     let starts = samples
@@ -210,7 +245,67 @@ fn is_near_start(evidence: &ClusterEvidence, id: Option<MemberId>, at: Timestamp
     })
 }
 
-fn from_log(
+fn from_logged_events(evidence: &ClusterEvidence, m: &MemberView, log: &LogReport) -> Vec<RecentEvent> {
+    let mut events = Vec::new();
+    let mut process_event = None;
+    for &(at, event) in &log.events {
+        if let Some(text) = describe_logged_event(evidence, log, at, event, process_event) {
+            events.push(RecentEvent::new(at, m.label(), text));
+        }
+        if matches!(event, LogEvent::Started | LogEvent::Stopped | LogEvent::Failed) {
+            process_event = Some(event);
+        }
+    }
+    events
+}
+
+/// `process_event` is the last start, stop or failure before `event`. Returns `None` if `event` is not listed.
+fn describe_logged_event(
+    evidence: &ClusterEvidence,
+    log: &LogReport,
+    at: Timestamp,
+    event: LogEvent,
+    process_event: Option<LogEvent>,
+) -> Option<String> {
+    match event {
+        LogEvent::Started => Some(describe_start(process_event).into()),
+        LogEvent::Failed => match logged_failure(log, at, EntryLevel::Fatal) {
+            Some(error) => Some(format!("exited with an error: {error}")),
+            None => Some("exited with an error".into()),
+        },
+        LogEvent::LeaderLost => {
+            let is_running = matches!(process_event, Some(LogEvent::Started) | None);
+            if !is_running || is_near_start(evidence, None, at) || is_near_leader_move(evidence, at) {
+                return None;
+            }
+            Some("lost its leader".into())
+        }
+        LogEvent::LeaderMoved if !is_near_start(evidence, None, at) => {
+            Some("took part in a leader transfer".into())
+        }
+        LogEvent::DefragmentationFailed => Some(
+            logged_failure(log, at, EntryLevel::Warning).unwrap_or_else(|| "failed to defragment".into()),
+        ),
+        _ => None,
+    }
+}
+
+const fn describe_start(event_before: Option<LogEvent>) -> &'static str {
+    match event_before {
+        Some(LogEvent::Stopped) => "restarted after a clean stop (planned, or by its supervisor)",
+        Some(LogEvent::Started) => "restarted after a SIGKILL or a crash",
+        _ => "started",
+    }
+}
+
+fn is_near_leader_move(evidence: &ClusterEvidence, at: Timestamp) -> bool {
+    let logs = evidence.members.iter().filter_map(|m| evidence.log_of(m));
+    let mut moves = logs.flat_map(|log| log.times_of(LogEvent::LeaderMoved));
+    moves.any(|moved_at| at.duration_since(moved_at).unsigned_abs() <= SPREAD_TIME)
+}
+
+/// Lists slow fsyncs and lost connections.
+fn from_logged_warnings(
     evidence: &ClusterEvidence,
     m: &MemberView,
     log: &LogReport,
@@ -218,38 +313,6 @@ fn from_log(
     ended: &[&Finding],
 ) -> Vec<RecentEvent> {
     let mut events = Vec::new();
-    let logs = evidence.members.iter().filter_map(|m| evidence.log_of(m));
-    let moves = logs.flat_map(|log| log.times_of(LogEvent::LeaderMoved)).collect_vec();
-    let mut end = None;
-    for &(at, event) in &log.events {
-        let is_near_move = moves.iter().any(|moved| at.duration_since(*moved).unsigned_abs() <= SPREAD_TIME);
-        let text = match (event, end) {
-            (LogEvent::Started, Some(LogEvent::Stopped)) => {
-                "restarted after a clean stop (planned, or by its supervisor)"
-            }
-            (LogEvent::Started, Some(LogEvent::Started)) => "restarted after a SIGKILL or a crash",
-            (LogEvent::Started, _) => "started",
-            (LogEvent::Failed, _) => "exited with an error",
-            (LogEvent::LeaderLost | LogEvent::LeaderMoved, _) if is_near_start(evidence, None, at) => "",
-            (LogEvent::LeaderLost, Some(LogEvent::Started) | None) if !is_near_move => "lost its leader",
-            (LogEvent::LeaderMoved, _) => "took part in a leader transfer",
-            (LogEvent::DefragmentationFailed, _) => "failed to defragment",
-            _ => "",
-        };
-        if matches!(event, LogEvent::Started | LogEvent::Stopped | LogEvent::Failed) {
-            end = Some(event);
-        }
-        let with_error = match event {
-            LogEvent::Failed => {
-                logged_failure(log, at, EntryLevel::Fatal).map(|error| format!("{text}: {error}"))
-            }
-            LogEvent::DefragmentationFailed => logged_failure(log, at, EntryLevel::Warning),
-            _ => None,
-        };
-        if !text.is_empty() {
-            events.push(RecentEvent::new(at, m.label(), with_error.unwrap_or_else(|| text.into())));
-        }
-    }
     for group in &log.warnings {
         let counted_since = losses_counted_since(history, m, group.peer);
         let findings = ended.iter().filter(|f| f.cause == group.cause);

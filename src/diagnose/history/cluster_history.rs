@@ -72,7 +72,10 @@ impl ClusterHistory {
     pub fn push(&mut self, evidence: &ClusterEvidence) {
         self.latest = Some(evidence.at);
         self.started_at.get_or_insert(evidence.at);
-        self.add_states(evidence);
+        self.add_recoveries(evidence);
+        self.add_leader_change(evidence);
+        self.add_silent_members(evidence);
+        self.phases.push(evidence, MemberPhase::from_member);
         self.defragmentations.push(evidence);
         let elections = self.leader_changes.iter().map(|(at, _)| *at).collect_vec();
         self.store.push(evidence, &elections);
@@ -86,35 +89,47 @@ impl ClusterHistory {
         view: &ClusterView,
         worst: impl Fn(&MemberView) -> Option<Severity>,
     ) {
-        let phase = |severity| {
-            if severity == Severity::Critical { MemberPhase::Critical } else { MemberPhase::Warning }
-        };
-        self.problems.push(view, |m| worst(m).map(phase));
+        self.problems.push(view, |m| match worst(m)? {
+            Severity::Critical => Some(MemberPhase::Critical),
+            Severity::Warning | Severity::Note => Some(MemberPhase::Warning),
+        });
     }
 
-    fn add_states(&mut self, view: &ClusterView) {
+    fn add_recoveries(&mut self, view: &ClusterView) {
         let unhealthy = view.members.iter().filter(|m| m.state.has_problem() && !m.state.is_healthy());
         let mut troubled = unhealthy.filter_map(|m| m.id).collect_vec();
         if !view.alarms.is_empty() || view.outage().is_some() {
             troubled.push(WHOLE_CLUSTER);
         }
-        self.recovered_at
-            .extend(self.troubled.iter().filter(|id| !troubled.contains(id)).map(|id| (*id, view.at)));
-        self.troubled = troubled;
-        if let Some(leader) = view.leader
-            && let Some((before, term)) = self.leader.replace((leader, view.term))
-            && (before != leader || term.is_some() && term < view.term)
-        {
-            self.leader_changes.push((view.at, leader));
+        for id in &self.troubled {
+            if !troubled.contains(id) {
+                self.recovered_at.insert(*id, view.at);
+            }
         }
-        // After the clock was set back, changes in the future do not count.
-        self.leader_changes.retain(|(at, _)| *at <= view.at && time_between(*at, view.at) <= RECENT);
-        self.recovered_at.retain(|_, at| *at <= view.at && time_between(*at, view.at) <= RECENT);
-        self.phases.push(view, MemberPhase::from_member);
+        self.troubled = troubled;
+        self.recovered_at.retain(|_, at| is_in_last_hour(*at, view.at));
+    }
+
+    /// The same leader in a higher term has won an election too.
+    fn add_leader_change(&mut self, view: &ClusterView) {
+        if let Some(leader) = view.leader {
+            if let Some((last_leader, last_term)) = self.leader {
+                let has_new_term = last_term.is_some() && last_term < view.term;
+                if leader != last_leader || has_new_term {
+                    self.leader_changes.push((view.at, leader));
+                }
+            }
+            self.leader = Some((leader, view.term));
+        }
+        self.leader_changes.retain(|(at, _)| is_in_last_hour(*at, view.at));
+    }
+
+    fn add_silent_members(&mut self, view: &ClusterView) {
         for m in &view.members {
+            let Some(id) = m.id else { continue };
             let is_unknown = matches!(m.state, MemberState::Connecting | MemberState::OutOfReach);
             if !m.state.is_responding() && !is_unknown {
-                self.silent_at.extend(m.id.map(|id| (id, view.at)));
+                self.silent_at.insert(id, view.at);
             }
         }
         self.silent_at.retain(|id, _| view.member(*id).is_some());
@@ -123,13 +138,14 @@ impl ClusterHistory {
     /// The host's clock was set. All samples move with it, so that their age and the rates stay right.
     pub(crate) fn set_clock(&mut self, by: SignedDuration) {
         let Some(latest) = self.latest else { return };
-        let times = [&mut self.started_at, &mut self.latest];
-        let times = times
-            .into_iter()
-            .flatten()
-            .chain(self.silent_at.values_mut())
-            .chain(self.recovered_at.values_mut());
-        for at in times.chain(self.leader_changes.iter_mut().map(|(at, _)| at)) {
+        let times = itertools::chain!(
+            &mut self.started_at,
+            &mut self.latest,
+            self.silent_at.values_mut(),
+            self.recovered_at.values_mut(),
+            self.leader_changes.iter_mut().map(|(at, _)| at),
+        );
+        for at in times {
             *at = shift_time(*at, by);
         }
         self.store.set_clock(by, latest);
@@ -144,7 +160,7 @@ impl ClusterHistory {
     pub fn before(&self, at: Timestamp, clock_ahead: SignedDuration) -> Self {
         let mut before = self.clone();
         before.set_clock(-clock_ahead);
-        before.store.clock_set = None;
+        before.store.clock_change = None;
         before.store.forget_from(at);
         before.phases.forget_from(at);
         before.problems.forget_from(at);
@@ -159,7 +175,7 @@ impl ClusterHistory {
 
     /// Corrects the start of each member's state if it was taken before the clock was set.
     pub(crate) fn correct_since(&self, evidence: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
-        if self.store.clock_set.is_none() {
+        if self.store.clock_change.is_none() {
             return evidence;
         }
         let mut evidence = Arc::unwrap_or_clone(evidence);
@@ -182,8 +198,11 @@ impl ClusterHistory {
     /// Returns the periods from Prometheus that are older than our own, and than the newest view.
     pub(crate) fn past_periods(&self, id: MemberId, name: &str, subject: &Subject) -> &[Period] {
         let Some(past) = &self.past else { return &[] };
-        let first = self.periods_of(id, name, subject).iter().find(|own| Some(own.to) >= self.started_at);
-        let end = first.map(|period| period.to).or(self.latest);
+        let own = self.periods_of(id, name, subject);
+        let end = match own.iter().find(|period| Some(period.to) >= self.started_at) {
+            Some(first_of_this_run) => Some(first_of_this_run.to),
+            None => self.latest,
+        };
         let periods = past.store.periods(id, name, subject);
         &periods[..periods.partition_point(|period| Some(period.to) < end)]
     }
@@ -209,21 +228,30 @@ impl ClusterHistory {
     /// Returns the most important phase of a member between two times.
     /// The result is `None` if nothing is known.
     pub(crate) fn worst_phase(&self, id: MemberId, from: Timestamp, to: Timestamp) -> Option<MemberPhase> {
-        let past = self.past.as_ref().zip(self.latest).filter(|(_, latest)| from <= *latest);
+        let mut worst = self.phases.worst(id, from, to).max(self.problems.worst(id, from, to));
+        if let Some(past) = &self.past
+            && let Some(latest) = self.latest
+            && from <= latest
+        {
+            worst = worst.max(past.phases.worst(id, from, to.min(latest)));
+        }
         let mut stalls =
             self.defragmentations.watched(id).filter(|known| known.is_dated() && known.is_noticeable());
-        let has_stall = stalls.any(|known| known.started_at() < to && from < known.to);
-        past.and_then(|(past, latest)| past.phases.worst(id, from, to.min(latest)))
-            .max(self.phases.worst(id, from, to))
-            .max(self.problems.worst(id, from, to))
-            .max(has_stall.then_some(MemberPhase::Defragmenting))
+        if stalls.any(|known| known.started_at() < to && from < known.to) {
+            worst = worst.max(Some(MemberPhase::Defragmenting));
+        }
+        worst
     }
 
     /// Returns the time that charts can show: since the first view, or since the first sample from
     /// Prometheus.
     pub(crate) fn chart_span(&self) -> Duration {
-        let past = self.past.as_ref().and_then(|past| past.start()).zip(self.latest);
-        past.map_or(Duration::ZERO, |(start, latest)| time_between(start, latest)).max(self.span())
+        if let Some(start) = self.past.as_ref().and_then(|past| past.start())
+            && let Some(latest) = self.latest
+        {
+            return time_between(start, latest).max(self.span());
+        }
+        self.span()
     }
 
     /// Returns the time between the last two scrapes of this run. The result is zero with only one.
@@ -236,26 +264,27 @@ impl ClusterHistory {
 
     /// Returns whether the last scrape of a member is recent enough to describe it at `now`.
     pub(crate) fn has_current_scrape(&self, m: &MemberView, now: Timestamp) -> bool {
-        let max_age = match m.id {
-            _ if self.store.detail == Detail::Brief => MAX_SCRAPE_AGE,
-            Some(id) => (self.scrape_interval(id) * 3).clamp(MIN_SCRAPE_AGE, MAX_SCRAPE_AGE),
-            None => MIN_SCRAPE_AGE,
-        };
-        m.metrics_at.is_some_and(|at| now.duration_since(at).unsigned_abs() <= max_age)
+        m.metrics_at.is_some_and(|at| now.duration_since(at).unsigned_abs() <= self.max_scrape_age(m))
+    }
+
+    /// A scrape is current for three scrape intervals.
+    fn max_scrape_age(&self, m: &MemberView) -> Duration {
+        if self.store.detail == Detail::Brief {
+            return MAX_SCRAPE_AGE;
+        }
+        let Some(id) = m.id else { return MIN_SCRAPE_AGE };
+        (self.scrape_interval(id) * 3).clamp(MIN_SCRAPE_AGE, MAX_SCRAPE_AGE)
     }
 
     /// Returns the times between the last scrapes of a member, which cover about `span`.
     /// The result is empty after the first scrape, and after a long pause.
     pub(crate) fn scrape_window(&self, view: &ClusterView, id: MemberId, span: Duration) -> &[Period] {
         let scrapes = window(self.periods(id, names::SCRAPES), span);
-        let scraped_at = view.member(id).and_then(|m| m.metrics_at);
-        let Some((last, at)) = scrapes.last().zip(scraped_at) else { return &[] };
-        let is_newest = last.to >= self.store.on_this_clock(at, view.at);
-        if is_newest && (view.is_from_prometheus || last.length() <= MAX_CURRENT_LENGTH) {
-            scrapes
-        } else {
-            &[]
-        }
+        let Some(last) = scrapes.last() else { return &[] };
+        let Some(scraped_at) = view.member(id).and_then(|m| m.metrics_at) else { return &[] };
+        let ends_with_last_scrape = last.to >= self.store.on_this_clock(scraped_at, view.at);
+        let is_long_pause = last.length() > MAX_CURRENT_LENGTH && !view.is_from_prometheus;
+        if ends_with_last_scrape && !is_long_pause { scrapes } else { &[] }
     }
 
     /// Records that an operation of etcdtop, in this process or another, has slowed the cluster down in this
@@ -287,14 +316,18 @@ impl ClusterHistory {
     /// Returns whether the member was started or did not respond within `span`.
     /// Older measurements of its peers are then out of date.
     pub(crate) fn came_back(&self, m: &MemberView, span: Duration) -> bool {
-        let (Some(began), Some(latest)) = (self.started_at, self.latest) else { return false };
-        // The scrapes of earlier runs are measured too, so a restart between two runs counts.
+        let (Some(watched_since), Some(latest)) = (self.watched_since(), self.latest) else { return false };
+        let silent_at = m.id.and_then(|id| self.silent_at.get(&id).copied());
+        let started_at = m.metrics.as_ref().and_then(|sample| sample.started_at);
+        let restarted_at = started_at.filter(|at| *at > watched_since);
+        silent_at.max(restarted_at).is_some_and(|at| time_between(at, latest) < span)
+    }
+
+    /// The scrapes of earlier runs are measured too, so the time between two runs counts as watched.
+    fn watched_since(&self) -> Option<Timestamp> {
         let first_scrapes =
             self.store.members.keys().filter_map(|id| self.periods(*id, names::SCRAPES).first());
-        let began = first_scrapes.map(|period| period.from).fold(began, Timestamp::min);
-        let silent_at = m.id.and_then(|id| self.silent_at.get(&id).copied());
-        let started_at = m.metrics.as_ref().and_then(|x| x.started_at).filter(|at| *at > began);
-        silent_at.max(started_at).is_some_and(|at| time_between(at, latest) < span)
+        Some(first_scrapes.map(|period| period.from).fold(self.started_at?, Timestamp::min))
     }
 
     /// Returns the last time at which this member became healthy again, or an outage or an alarm ended.
@@ -325,10 +358,10 @@ impl ClusterHistory {
     /// Returns the increase of an index per second, over [`NOW`]. `None` without a current poll.
     pub(crate) fn rate(&self, id: MemberId, name: &str) -> Option<f64> {
         let periods = window(self.periods(id, name), NOW);
-        let (first, last) = periods.first().zip(periods.last())?;
-        if time_between(last.to, self.latest?) > MIN_POLL_AGE.max(2 * last.length())
-            || time_between(first.from, last.to) < MIN_RATE_SPAN
-        {
+        let first = periods.first()?;
+        let last = periods.last()?;
+        let is_stale = time_between(last.to, self.latest?) > MIN_POLL_AGE.max(2 * last.length());
+        if is_stale || time_between(first.from, last.to) < MIN_RATE_SPAN {
             return None;
         }
         average(periods)
@@ -391,4 +424,9 @@ impl ClusterHistory {
         });
         ages.max()
     }
+}
+
+/// After the clock was set back, a time can lie in the future. Such a time does not count.
+fn is_in_last_hour(at: Timestamp, now: Timestamp) -> bool {
+    at <= now && time_between(at, now) <= RECENT
 }

@@ -1,4 +1,10 @@
 //! Turns two scrapes into a period. For all signals, only this file knows about restarts of counters and gaps.
+//!
+//! A period has the increase of a counter between two scrapes. If the process has restarted between them, the period
+//! starts with the new process, and has the whole value of the counter. A period of more than 15 minutes is not dated.
+//!
+//! Example: a counter is 500 at 12:00:00 and 20 at 12:00:30, and etcd has started at 12:00:20.
+//! The period has 20 events in 10 s.
 
 use jiff::Timestamp;
 
@@ -100,7 +106,7 @@ impl<'a> ScrapeInterval<'a> {
                 }
             }
         };
-        period.max.is_finite().then_some(period)
+        if period.max.is_finite() { Some(period) } else { None }
     }
 
     fn quotient(&self, sum: f64, weight: f64) -> Period {
@@ -133,5 +139,5 @@ fn is_restart(last: &Scrape, next: &Scrape) -> bool {
     let has_started_between = next.sample.started_at.is_some_and(|start| {
         time_between(start, last.at) <= SAME_START && time_between(next.at, start) <= SAME_START
     });
-    now < before || has_other_start && has_started_between
+    now < before || (has_other_start && has_started_between)
 }

@@ -54,7 +54,9 @@ impl PastHistory {
     }
 
     fn end_gap(&mut self, at: Timestamp) {
-        self.gaps.extend(self.gap_start.take().map(|start| [start, at]));
+        if let Some(start) = self.gap_start.take() {
+            self.gaps.push([start, at]);
+        }
     }
 
     /// Returns the time of the first sample.

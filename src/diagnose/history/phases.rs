@@ -26,12 +26,13 @@ pub enum MemberPhase {
 impl MemberPhase {
     /// Returns `None` until the member has responded or failed.
     pub(super) fn from_member(m: &MemberView) -> Option<Self> {
-        match m.state {
-            MemberState::Connecting | MemberState::OutOfReach | MemberState::Unstarted => None,
-            state if !state.is_healthy() && state != MemberState::Defragmenting => Some(Self::Problem),
-            _ if m.role == Role::Leader => Some(Self::Leader),
-            _ => Some(Self::Healthy),
+        if matches!(m.state, MemberState::Connecting | MemberState::OutOfReach | MemberState::Unstarted) {
+            return None;
         }
+        if !m.state.is_healthy() && m.state != MemberState::Defragmenting {
+            return Some(Self::Problem);
+        }
+        Some(if m.role == Role::Leader { Self::Leader } else { Self::Healthy })
     }
 }
 

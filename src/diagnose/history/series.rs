@@ -120,12 +120,13 @@ impl Resolution {
             Repeats::JoinZeros if age <= 900 && (earlier.max == 0.0) != (later.max == 0.0) => return false,
             _ => {}
         }
-        match self.steps.iter().find(|(max_age, _)| age <= *max_age) {
-            Some(&(_, step)) if step > 0 => {
-                earlier.to.as_second() / step == end / step && end - earlier.from.as_second() <= step * 3 / 2
-            }
-            _ => false,
+        let Some(&(_, step)) = self.steps.iter().find(|(max_age, _)| age <= *max_age) else { return false };
+        if step == 0 {
+            return false;
         }
+        let end_in_same_step = earlier.to.as_second() / step == end / step;
+        let joined_length = end - earlier.from.as_second();
+        end_in_same_step && joined_length <= step * 3 / 2
     }
 }
 
@@ -213,16 +214,23 @@ pub fn within(periods: &[Period], span: Duration, now: Timestamp) -> &[Period] {
 /// Returns the newest period, and those that lie within `span` before its end.
 pub fn window(periods: &[Period], span: Duration) -> &[Period] {
     let Some((newest, older)) = periods.split_last() else { return periods };
-    let outside = older.iter().rposition(|period| {
-        if time_between(period.from, newest.to) <= span {
-            return false;
-        }
-        let age = time_between(period.to, newest.to);
-        let length = period.length();
-        let is_needed = age < MIN_WINDOW && length <= MAX_CURRENT_LENGTH;
-        !is_needed && age + length > span + MAX_OVERLAP.min(length / 2)
-    });
-    &periods[outside.map_or(0, |index| index + 1)..]
+    match older.iter().rposition(|period| !is_in_window(period, newest.to, span)) {
+        Some(last_outside) => &periods[last_outside + 1..],
+        None => periods,
+    }
+}
+
+fn is_in_window(period: &Period, end: Timestamp, span: Duration) -> bool {
+    if time_between(period.from, end) <= span {
+        return true;
+    }
+    let age = time_between(period.to, end);
+    let length = period.length();
+    // The periods after it are too short to make a window on their own.
+    if age < MIN_WINDOW && length <= MAX_CURRENT_LENGTH {
+        return true;
+    }
+    age + length <= span + MAX_OVERLAP.min(length / 2)
 }
 
 /// Returns the sum of all periods, divided by their weight. `None` without a weight.
@@ -233,7 +241,7 @@ pub fn average<'a>(periods: impl IntoIterator<Item = &'a Period>) -> Option<f64>
         sum += period.sum;
         weight += period.weight;
     }
-    (weight > 0.0).then(|| sum / weight)
+    if weight > 0.0 { Some(sum / weight) } else { None }
 }
 
 /// Returns the increase of a counter in all periods.

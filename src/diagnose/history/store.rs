@@ -1,4 +1,10 @@
 //! The series of all signals. Polls, scrapes, this host, earlier runs and Prometheus all feed this store.
+//!
+//! A level is stored as it is. An index or a counter is stored as its increase since the last sample.
+//! Old periods are joined to longer ones, and [`Detail::resolution`] says when.
+//!
+//! Example: the dashboard keeps each sample of a main chart for 2 minutes. Then it keeps one period for 5 s,
+//! after 15 minutes one for a minute, and after 2 hours one for 10 minutes. After a day, it forgets the period.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,6 +27,7 @@ pub const WHOLE_CLUSTER: MemberId = Alarm::WHOLE_CLUSTER;
 const HOUR: i64 = 3_600;
 const DAY: i64 = 24 * HOUR;
 const THIN_OUT_INTERVAL: Duration = Duration::from_secs(10);
+const ARCHIVE_THIN_OUT_INTERVAL: Duration = Duration::from_secs(3_600);
 const POLL_STEP: Duration = Duration::from_millis(900);
 const LEVEL_STEP: Duration = Duration::from_secs(5);
 /// A hostile server can invent new methods for each scrape.
@@ -40,6 +47,7 @@ pub(super) enum Detail {
 
 impl Detail {
     const fn resolution(self, signal: &Signal) -> Resolution {
+        // Each pair is an age and the length of the periods up to that age, in seconds.
         let steps: &[_] = match (self, signal.is_detailed) {
             (Self::Brief, _) if matches!(signal.measure, Measure::Events(..)) => &[(70, 15), (HOUR, 60)],
             (Self::Brief, _) => &[(70, 15), (900, 180)],
@@ -48,8 +56,10 @@ impl Detail {
             (Self::Archive, false) => &[(HOUR, 60), (DAY, 600), (i64::MAX, HOUR)],
             (Self::Live, false) => &[(100, 0), (300, 15), (HOUR, 60), (DAY, HOUR), (8 * DAY, 12 * HOUR)],
         };
+        if signal.is_detailed {
+            return Resolution { steps, repeats: Repeats::Keep };
+        }
         let repeats = match signal.measure {
-            _ if signal.is_detailed => Repeats::Keep,
             Measure::Level(_) | Measure::Poll(_) | Measure::Gauge(_) => Repeats::Join,
             _ => Repeats::JoinZeros,
         };
@@ -74,12 +84,13 @@ pub(super) struct MemberSeries {
 impl MemberSeries {
     fn series_mut(&mut self, name: &'static str, subject: Subject) -> &mut PeriodSeries {
         let list = self.series.entry(name).or_default();
-        let index = list.iter().position(|(other, _)| *other == subject).unwrap_or_else(|| {
-            list.truncate(MAX_SUBJECTS - 1);
-            list.reserve_exact(1);
-            list.push((subject, PeriodSeries::default()));
-            list.len() - 1
-        });
+        if let Some(index) = list.iter().position(|(other, _)| *other == subject) {
+            return &mut list[index].1;
+        }
+        list.truncate(MAX_SUBJECTS - 1);
+        list.reserve_exact(1);
+        let index = list.len();
+        list.push((subject, PeriodSeries::default()));
         &mut list[index].1
     }
 
@@ -104,7 +115,7 @@ impl MemberSeries {
                 let sum = float(index - before);
                 let weight = time.as_secs_f64();
                 let period = Period { sum, weight, ..Period::new(from, at, sum / weight) };
-                self.series_mut(signal.name, Subject::None).push(period, Duration::ZERO);
+                self.add_period(signal, Subject::None, period);
             }
         }
         self.last_indexes.insert(signal.name, (at, index));
@@ -121,33 +132,28 @@ impl MemberSeries {
             None => ScrapeInterval::since_start(scrape.at, &scrape.sample),
         };
         // After an interruption, the series have the earlier events of this process already.
-        let is_known =
-            last.is_none() && self.starts.last().is_some_and(|at| Some(*at) == scrape.sample.started_at);
-        if interval.is_from_start()
-            && let Some(start) = scrape.sample.started_at
-            && self.starts.last() != Some(&start)
-        {
-            self.starts.drain(..self.starts.len().saturating_sub(MAX_STARTS));
-            self.starts.push(start);
+        let is_known_process = last.is_none() && self.is_last_start(scrape.sample.started_at);
+        if interval.is_from_start() {
+            self.add_start(scrape.sample.started_at);
         }
         for signal in stored_signals().filter(|signal| signal.is_scraped()) {
             if signal.counter_start == CounterStart::AfterElections
                 && let Some(last) = &last
             {
-                for at in elections.iter().filter(|at| last.at < **at && **at <= interval.start()) {
-                    self.series_mut(signal.name, Subject::None)
-                        .push(Period::new(*at, *at, 1.0), Duration::ZERO);
+                let while_down = elections.iter().filter(|at| last.at < **at && **at <= interval.start());
+                for at in while_down {
+                    self.add_period(signal, Subject::None, Period::new(*at, *at, 1.0));
                 }
             }
             for subject in signal.subjects(view, m, Some(&scrape.sample)) {
                 let Some(period) = interval.period(signal, &subject) else { continue };
                 let is_kept = match signal.measure {
-                    Measure::Events(..) => period.from < period.to && !is_known,
+                    Measure::Events(..) => period.from < period.to && !is_known_process,
                     // Prometheus supplies an old week with hours between the samples.
-                    _ => period.is_dated || view.is_from_prometheus && last.is_some(),
+                    _ => period.is_dated || (view.is_from_prometheus && last.is_some()),
                 };
                 if is_kept && !signal.is_frozen(view, &subject) {
-                    self.series_mut(signal.name, subject).push(period, Duration::ZERO);
+                    self.add_period(signal, subject, period);
                 }
             }
         }
@@ -155,6 +161,36 @@ impl MemberSeries {
             self.first_scrape = Some(scrape.clone());
         }
         self.last_scrape = Some(scrape);
+    }
+
+    fn add_period(&mut self, signal: &Signal, subject: Subject, period: Period) {
+        self.series_mut(signal.name, subject).push(period, Duration::ZERO);
+    }
+
+    fn is_last_start(&self, start: Option<Timestamp>) -> bool {
+        start.is_some_and(|start| self.starts.last() == Some(&start))
+    }
+
+    fn add_start(&mut self, start: Option<Timestamp>) {
+        let Some(start) = start else { return };
+        if self.starts.last() != Some(&start) {
+            self.starts.drain(..self.starts.len().saturating_sub(MAX_STARTS));
+            self.starts.push(start);
+        }
+    }
+
+    fn add_poll(&mut self, m: &MemberView, at: Timestamp, step: Duration) {
+        for signal in stored_signals() {
+            match signal.measure {
+                Measure::Poll(read) => self.add_level(signal, at, read(m), step),
+                Measure::Progress(read) if signal.scope == Scope::Member => {
+                    if let Some(index) = read(m) {
+                        self.add_index(signal, at, index, step);
+                    }
+                }
+                _ => {}
+            }
+        }
     }
 
     /// Puts the scrapes of earlier runs before those of this run.
@@ -184,8 +220,15 @@ pub(super) struct SignalStore {
     pub(super) detail: Detail,
     pub(super) members: BTreeMap<MemberId, MemberSeries>,
     thinned_at: Timestamp,
-    /// Amount by which the host's clock was last set, and a time that separates old times from new ones.
-    pub(super) clock_set: Option<(SignedDuration, Timestamp)>,
+    pub(super) clock_change: Option<ClockChange>,
+}
+
+/// The last time that the clock of the host was set.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ClockChange {
+    by: SignedDuration,
+    /// A time in the middle of the jump. After a jump ahead, all earlier times are on the old clock.
+    middle: Timestamp,
 }
 
 impl SignalStore {
@@ -222,25 +265,24 @@ impl SignalStore {
         if matches!(self.detail, Detail::Brief) { LEVEL_STEP } else { POLL_STEP }
     }
 
+    fn polled_at(&self, view: &ClusterView, m: &MemberView) -> Timestamp {
+        self.on_this_clock(m.status_at.unwrap_or(view.at), view.at)
+    }
+
     fn add_member(&mut self, evidence: &ClusterEvidence, m: &MemberView, elections: &[Timestamp]) {
         let Some(id) = m.id else { return };
-        let polled_at = self.on_this_clock(m.status_at.unwrap_or(evidence.at), evidence.at);
+        let polled_at = self.polled_at(evidence, m);
         let scraped_at = m.metrics_at.map(|at| self.on_this_clock(at, evidence.at));
         let step = self.poll_step();
         let member = self.members.entry(id).or_default();
         for signal in stored_signals() {
-            match signal.measure {
-                Measure::Level(read) => member.add_level(signal, evidence.at, read(evidence, m), LEVEL_STEP),
-                // The view keeps the last response of a member that does not respond.
-                _ if !m.state.is_responding() => {}
-                Measure::Poll(read) => member.add_level(signal, polled_at, read(m), step),
-                Measure::Progress(read) if signal.scope == Scope::Member => {
-                    if let Some(index) = read(m) {
-                        member.add_index(signal, polled_at, index, step);
-                    }
-                }
-                _ => {}
+            if let Measure::Level(read) = signal.measure {
+                member.add_level(signal, evidence.at, read(evidence, m), LEVEL_STEP);
             }
+        }
+        // The view keeps the last response of a member that does not respond.
+        if m.state.is_responding() {
+            member.add_poll(m, polled_at, step);
         }
         if let (Some(sample), Some(at)) = (&m.metrics, scraped_at) {
             member.add_scrape(Scrape { at, sample: Arc::clone(sample) }, m, evidence, elections);
@@ -255,9 +297,7 @@ impl SignalStore {
     /// A member that catches up would look like a burst, so only the highest index counts.
     fn add_cluster_index(&mut self, view: &ClusterView, signal: &Signal, read: ReadIndex) {
         let healthy = view.members.iter().filter(|m| m.state.is_healthy());
-        let highest = healthy
-            .filter_map(|m| Some((read(m)?, self.on_this_clock(m.status_at.unwrap_or(view.at), view.at))))
-            .max();
+        let highest = healthy.filter_map(|m| Some((read(m)?, self.polled_at(view, m)))).max();
         let step = self.poll_step();
         let cluster = self.members.entry(WHOLE_CLUSTER).or_default();
         // The first member that responds can have a lag.
@@ -273,7 +313,7 @@ impl SignalStore {
 
     fn thin_out(&mut self, now: Timestamp) {
         // A week from Prometheus arrives at once, and nothing reads it meanwhile.
-        if self.detail == Detail::Archive && time_between(self.thinned_at, now) < 360 * THIN_OUT_INTERVAL {
+        if self.detail == Detail::Archive && time_between(self.thinned_at, now) < ARCHIVE_THIN_OUT_INTERVAL {
             return;
         }
         self.thinned_at = now;
@@ -306,7 +346,7 @@ impl SignalStore {
 
     /// `latest` is the time of the last view, on the old clock.
     pub(super) fn set_clock(&mut self, by: SignedDuration, latest: Timestamp) {
-        self.clock_set = Some((by, shift_time(latest, by / 2)));
+        self.clock_change = Some(ClockChange { by, middle: shift_time(latest, by / 2) });
         for member in self.members.values_mut() {
             member.all_mut().for_each(|series| series.set_clock(by));
             let scrapes = member.last_scrape.iter_mut().chain(&mut member.first_scrape);
@@ -319,11 +359,8 @@ impl SignalStore {
 
     /// Corrects a time that may have been taken before the clock was set.
     pub(super) fn on_this_clock(&self, at: Timestamp, now: Timestamp) -> Timestamp {
-        match self.clock_set {
-            Some((by, between)) if by.is_positive() && at < between || by.is_negative() && at > now => {
-                shift_time(at, by)
-            }
-            _ => at,
-        }
+        let Some(ClockChange { by, middle }) = self.clock_change else { return at };
+        let is_on_old_clock = if by.is_positive() { at < middle } else { at > now };
+        if is_on_old_clock { shift_time(at, by) } else { at }
     }
 }

@@ -1,14 +1,19 @@
 //! Keeps a finding from advising a step that an incident blocks, or makes dangerous.
+//!
+//! The first step whose action is blocked now, and all steps after it, are replaced by the condition to wait for.
+//! While a voter has failed, a finding whose restart can wait first tells the user to repair that voter.
+//!
+//! Example: m1 is fragmented, and m3 is down in a cluster of three. The step `defragment` becomes
+//! `defragment when all members are healthy again`.
 
-use crate::advice::next_step::Action;
+use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::Finding;
 use crate::model::{AlarmKind, MemberState, Part, sentence};
 
 pub(super) fn postpone_steps(input: &Evidence<'_>, finding: &mut Finding) {
     let view = input.view;
-    let mut steps = finding.next.steps().iter().enumerate();
-    if let Some((index, later)) = steps.find_map(|(i, step)| Some((i, postpone(input, step.action()?)?))) {
+    if let Some((index, later)) = first_blocked_step(input, &finding.next) {
         finding.next.replace_from(index, later);
     }
     let failed: Vec<_> = view.voters().filter(|m| m.state.has_failed()).collect();
@@ -18,6 +23,18 @@ pub(super) fn postpone_steps(input: &Evidence<'_>, finding: &mut Finding) {
         let wait = sentence!("first repair {}, and restart no other member until then", subject);
         finding.next = finding.next.clone().after(wait);
     }
+}
+
+/// Returns the index of the step, and the text in its place.
+fn first_blocked_step(input: &Evidence<'_>, next: &NextStep) -> Option<(usize, String)> {
+    for (index, step) in next.steps().iter().enumerate() {
+        if let Some(action) = step.action()
+            && let Some(later) = postpone(input, action)
+        {
+            return Some((index, later));
+        }
+    }
+    None
 }
 
 /// Returns the step in place of an action whose plan is blocked now.
@@ -37,21 +54,31 @@ fn postpone(input: &Evidence<'_>, action: &Action) -> Option<String> {
         }
         _ => return None,
     };
+    if view.outage().is_some() {
+        return Some(format!("{verb} when the cluster has a leader again"));
+    }
     let frees_space = matches!(action, Action::Compact(_) | Action::Defragment | Action::Recover);
-    let needs_all_others =
-        view.voters().any(|m| m.state.has_failed()) && view.tolerated_failures().is_none_or(|n| n == 0);
-    let condition = if view.outage().is_some() {
-        "the cluster has a leader again"
-    } else if frees_space && view.alarm_member_ids(AlarmKind::Corrupt).next().is_some() {
-        "CORRUPT is disarmed"
-    } else if *action == Action::Defragment && needs_all_others {
-        "all members are healthy again"
-    } else if *action == Action::Defragment && view.has_member_in(MemberState::Defragmenting) {
-        return Some("wait until the running defragmentation has finished".into());
-    } else if *action == Action::Defragment && input.history.defragmentations.is_other_tool_active(view.at) {
-        return Some("wait a minute: another client may go on defragmenting".into());
-    } else {
-        return None;
-    };
-    Some(format!("{verb} when {condition}"))
+    if frees_space && view.alarm_member_ids(AlarmKind::Corrupt).next().is_some() {
+        return Some(format!("{verb} when CORRUPT is disarmed"));
+    }
+    if *action == Action::Defragment {
+        return postpone_defragmentation(input).map(str::to_owned);
+    }
+    None
+}
+
+/// A member does not serve while it defragments, so the quorum must not need it.
+fn postpone_defragmentation(input: &Evidence<'_>) -> Option<&'static str> {
+    let view = input.view;
+    let has_failed_voter = view.voters().any(|m| m.state.has_failed());
+    if has_failed_voter && view.tolerated_failures().is_none_or(|count| count == 0) {
+        return Some("defragment when all members are healthy again");
+    }
+    if view.has_member_in(MemberState::Defragmenting) {
+        return Some("wait until the running defragmentation has finished");
+    }
+    if input.history.defragmentations.is_other_tool_active(view.at) {
+        return Some("wait a minute: another client may go on defragmenting");
+    }
+    None
 }

@@ -1,4 +1,12 @@
 //! A saturated resource of a host is a note while it harms no client, and a warning while requests are slow.
+//!
+//! A lasting note about a saturated disk, CPU or memory becomes a warning if one of these holds:
+//! - A signal or a log has a lasting symptom on the same member.
+//! - The value is so high that each request waits.
+//! - A signal shows lasting delays of requests on that member. For the leader, delays on any member count.
+//! - The resource is a limit of etcd itself, and its log has at least three current slow requests.
+//!
+//! Example: the disk of m1 is 99% busy, and all requests are fast: a note. Requests then get slow on m1: a warning.
 
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::{Finding, Layer, MemberKey};
@@ -42,7 +50,7 @@ fn is_harmful(input: &Evidence<'_>, note: &Finding, all: &[Finding]) -> bool {
     // A busy host logs a few slow requests all day. Only the limit of etcd itself is a sure cause of those.
     let is_own_limit = signal.layer == Layer::Process;
     let mut members = note.rows(input.view).into_iter();
-    members.any(|m| has_measured_delays(input, m) || is_own_limit && has_logged_delays(input, m))
+    members.any(|m| has_measured_delays(input, m) || (is_own_limit && has_logged_delays(input, m)))
 }
 
 /// Returns whether the value is so high that each request waits.

@@ -1,4 +1,15 @@
 //! Compares a value with that of the other members, and with its own past.
+//!
+//! A value that is below its limits, but has reached `compare_from` of its signal, is a note if:
+//! - it is more than three times that of every other member, and at least two others have a value.
+//! - it is a gauge, and more than three times its first value in this process. It was never over 5% higher than now.
+//! - it is a gauge that has grown by `compare_from` within 5 minutes, so fast that it would double in 10 minutes.
+//!   In the last hour, it was not over 5% higher than now.
+//!
+//! Example: CPU is compared from 0.5 cores on. m1 uses 0.9 cores, m2 0.25 and m3 0.2. The value of m1 is marked.
+//! If m2 uses 0.4 cores, nothing is marked.
+//!
+//! This file also compares the two ends of a link.
 
 use std::time::Duration;
 
@@ -26,11 +37,13 @@ const MIN_CHANGE: f64 = 0.05;
 /// Returns the lowest value that is worth a comparison, if the reading has reached it and is usual so far.
 fn comparable_from(reading: &Reading) -> Option<f64> {
     let from = reading.signal.compare_from?;
-    let is_usual = reading.judgement == Judgement::Done && reading.severity().is_none();
-    (is_usual && reading.number() >= from).then_some(from)
+    if reading.judgement != Judgement::Done || reading.severity().is_some() || reading.number() < from {
+        return None;
+    }
+    Some(from)
 }
 
-fn mark(reading: &mut Reading, remark: Remark, from: Timestamp, to: Timestamp) {
+fn mark_as_note(reading: &mut Reading, remark: Remark, from: Timestamp, to: Timestamp) {
     let life = Life { episodes: vec![Episode { from, to }], ..Life::default() };
     reading.problem = Some(SignalProblem { severity: Severity::Note, life, peak: reading.now });
     reading.remark = Some(remark);
@@ -41,63 +54,74 @@ pub(super) fn compare_with_past(reading: &mut Reading, samples: &SignalSamples<'
     let Some(min_growth) = comparable_from(reading) else { return };
     let now = reading.number();
     let at = samples.view.at;
-    let start = samples.member.id.and_then(|id| samples.history.starts(id).last());
-    let periods = start.map_or(samples.periods, |start| after(samples.periods, *start));
+    let periods = periods_of_process(samples);
     // A value that was higher before goes up and down, as with compactions or the time of the day.
-    let was_higher = |period: &Period| period.max * (1.0 - MIN_CHANGE) > now;
-    if within(periods, RECENT, at).iter().any(was_higher) {
+    if was_higher(within(periods, RECENT, at), now) {
         return;
     }
     if let Some(first) = periods.first()
         && now > FAR_ABOVE * first.min
-        && !periods.iter().any(was_higher)
+        && !was_higher(periods, now)
     {
-        return mark(
-            reading,
-            Remark::Grown { from: first.min, time: time_between(first.from, at) },
-            first.from,
-            at,
-        );
+        let remark = Remark::Grown { from: first.min, time: time_between(first.from, at) };
+        mark_as_note(reading, remark, first.from, at);
+        return;
     }
     let newest_first = within(periods, DOUBLING_TIME / 2, at).iter().rev();
     let Some(lowest) = newest_first.min_by(|a, b| a.last.total_cmp(&b.last)) else { return };
     let time = time_between(lowest.to, at);
-    let share = time.div_duration_f64(DOUBLING_TIME).max(MIN_CHANGE);
-    if now - lowest.last >= min_growth.max(share * lowest.last) {
-        mark(reading, Remark::Grown { from: lowest.last, time }, lowest.to, at);
+    let growth = now - lowest.last;
+    let fast_growth = lowest.last * time.div_duration_f64(DOUBLING_TIME).max(MIN_CHANGE);
+    if growth >= min_growth && growth >= fast_growth {
+        mark_as_note(reading, Remark::Grown { from: lowest.last, time }, lowest.to, at);
     }
+}
+
+/// Returns the periods since the last start of the member.
+fn periods_of_process<'a>(samples: &SignalSamples<'a>) -> &'a [Period] {
+    match samples.member.id.and_then(|id| samples.history.starts(id).last()) {
+        Some(start) => after(samples.periods, *start),
+        None => samples.periods,
+    }
+}
+
+fn was_higher(periods: &[Period], value: f64) -> bool {
+    periods.iter().any(|period| period.max * (1.0 - MIN_CHANGE) > value)
 }
 
 /// Marks the reading of one signal that is far above those of at least two other members.
 pub(super) fn compare_members(readings: &mut [Reading], now: Timestamp) {
     let known = readings.iter_mut().filter(|r| r.signal.compare_from.is_some() && r.now.is_some());
-    if let Some((highest, second, _)) = known.sorted_by(|a, b| b.number().total_cmp(&a.number())).next_tuple()
-        && comparable_from(highest).is_some()
-        && highest.number() > FAR_ABOVE * second.number()
-    {
-        mark(highest, Remark::OthersAtMost(second.number()), now, now);
+    let mut highest_first = known.sorted_by(|a, b| b.number().total_cmp(&a.number()));
+    let Some((highest, second, _third)) = highest_first.next_tuple() else { return };
+    if comparable_from(highest).is_some() && highest.number() > FAR_ABOVE * second.number() {
+        mark_as_note(highest, Remark::OthersAtMost(second.number()), now, now);
     }
 }
 
 /// Gives each end of a link the severity of the other end, if that is lower.
 pub(super) fn compare_link_ends(readings: &mut [Reading]) {
     for index in 0..readings.len() {
-        let Reading { member: MemberKey::Id(own), subject: Subject::Peer(peer), .. } = readings[index] else {
+        let Some(other) = other_end(&readings[index], readings) else { continue };
+        let Some(other_severity) = other.problem.as_ref().map(|problem| problem.severity) else {
+            readings[index].problem = None;
             continue;
         };
-        let mut known = readings.iter().filter(|r| r.now.is_some());
-        let Some(other) = known.find(|r| r.member == MemberKey::Id(peer) && r.subject == Subject::Peer(own))
-        else {
-            continue;
-        };
-        match (other.problem.as_ref().map(|problem| problem.severity), &mut readings[index].problem) {
-            (Some(severity), Some(problem)) => problem.severity = problem.severity.min(severity),
-            (_, problem) => *problem = None,
+        if let Some(problem) = &mut readings[index].problem {
+            problem.severity = problem.severity.min(other_severity);
         }
     }
 }
 
-/// All peers of a member with a bad network measure high values. That must not mark the peers.
+/// Returns the reading of the same link on the peer, if it has a value of now.
+fn other_end<'a>(reading: &Reading, all: &'a [Reading]) -> Option<&'a Reading> {
+    let MemberKey::Id(own) = reading.member else { return None };
+    let Subject::Peer(peer) = reading.subject else { return None };
+    all.iter().find(|r| r.now.is_some() && r.member == MemberKey::Id(peer) && r.subject == Subject::Peer(own))
+}
+
+/// Blames the one member that all bad links have in common.
+/// All peers of a member with a bad network measure high values, and that must not mark the peers.
 pub(super) fn blame_common_end(readings: &mut [Reading], view: &ClusterView) {
     let mut worst = worst_links(readings, Reading::number);
     // After a repair, the peaks stay with the same member.
@@ -119,6 +143,7 @@ pub(super) fn blame_common_end(readings: &mut [Reading], view: &ClusterView) {
     }
 }
 
+/// Returns the links above the warning limit. Without one, it returns those above the note limit.
 fn worst_links(readings: &[Reading], value: fn(&Reading) -> f64) -> Vec<&Reading> {
     let high = readings.iter().filter(|r| r.signal.limits.severity(value(r)).is_some());
     high.max_set_by_key(|r| r.signal.limits.severity(value(r)).min(Some(Severity::Warning)))

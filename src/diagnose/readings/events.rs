@@ -1,4 +1,15 @@
 //! Judges a number of events, such as elections. The problem lasts while new ones come.
+//!
+//! The rule:
+//! 1. Events in an excused period do not count, nor do those that a planned restart or operation explains.
+//! 2. The rest of the last hour is compared with the limits. Earlier bursts count less (see [`weigh`]).
+//! 3. The problem lasts while the last 30 s have an event. Separate events, such as elections, can last longer
+//!    (see [`UnexplainedEvents::may_go_on`]).
+//! 4. If etcdtop has not watched the last event, its time is unknown. The result is then at most a note,
+//!    unless separate events may still go on.
+//!
+//! Example: a restart explains one election. A rolling restart of three members with three elections is
+//! no problem. The same elections without restarts are compared with the limits.
 
 use std::time::Duration;
 
@@ -48,39 +59,48 @@ pub(super) fn judge_events(
     excuses: &Excuses,
     per_restart: f64,
 ) {
-    let now = samples.view.at;
-    let limits = samples.signal.limits;
     let events = find_unexplained(samples, excuses, per_restart);
     let Some(last) = events.last() else { return };
-    let may_go_on = samples.signal.has_separate_events && last.may_go_on(now);
-    if !last.period.is_dated {
-        let severity = limits.severity_of_one_value(count_within(&events, RECENT, now).round());
-        let severity = match severity {
-            None if count_within(&events, DAY, now) > limits.warning => Some(Severity::Note),
-            _ if may_go_on => severity,
-            _ => severity.min(Some(Severity::Note)),
-        };
-        if reading.number() > 0.0 {
-            reading.problem = severity.map(SignalProblem::undated);
-        }
-        return;
+    if last.period.is_dated {
+        reading.problem = dated_problem(samples, &events);
+    } else if reading.number() > 0.0 {
+        reading.problem = undated_severity(samples, &events).map(SignalProblem::undated);
     }
+}
+
+fn may_go_on(samples: &SignalSamples<'_>, last: &UnexplainedEvents<'_>) -> bool {
+    samples.signal.has_separate_events && last.may_go_on(samples.view.at)
+}
+
+fn undated_severity(samples: &SignalSamples<'_>, events: &[UnexplainedEvents<'_>]) -> Option<Severity> {
+    let now = samples.view.at;
+    let limits = samples.signal.limits;
+    let Some(severity) = limits.severity_of_one_value(count_within(events, RECENT, now).round()) else {
+        // All events of a day may have been in its last hour.
+        let has_many_today = count_within(events, DAY, now) > limits.warning;
+        return if has_many_today { Some(Severity::Note) } else { None };
+    };
+    if may_go_on(samples, events.last()?) { Some(severity) } else { Some(Severity::Note) }
+}
+
+fn dated_problem(samples: &SignalSamples<'_>, events: &[UnexplainedEvents<'_>]) -> Option<SignalProblem> {
+    let now = samples.view.at;
+    let limits = samples.signal.limits;
+    let last = events.last()?;
     let dated = events.iter().filter(|e| e.period.is_dated && time_between(e.period.to, now) <= RECENT);
     let mut life = Life::from_times(dated.map(|e| Episode { from: e.period.from, to: e.period.to }), NOW);
-    let Some(severity) = limits.severity(weigh(samples, &events, &life).round()) else { return };
+    let severity = limits.severity(weigh(samples, events, &life).round())?;
     // A few harmless events are no episode.
-    life.episodes.retain(|episode| {
-        samples.signal.has_separate_events
-            || episode.to == last.period.to
-            || count_in(samples, *episode) > limits.note
-    });
-    let Some(extent) = life.extent() else { return };
+    if !samples.signal.has_separate_events {
+        life.episodes
+            .retain(|episode| episode.to == last.period.to || count_in(samples, *episode) > limits.note);
+    }
+    let peak = Quantity::exact(count_in(samples, life.extent()?));
     let is_new = window(samples.periods, NOW).first().is_some_and(|first| first.to <= last.period.to);
-    if !is_new && !may_go_on {
+    if !is_new && !may_go_on(samples, last) {
         life.mark_absent(now);
     }
-    reading.problem =
-        Some(SignalProblem { severity, life, peak: Some(Quantity::exact(count_in(samples, extent))) });
+    Some(SignalProblem { severity, life, peak: Some(peak) })
 }
 
 fn find_unexplained<'a>(
@@ -90,26 +110,37 @@ fn find_unexplained<'a>(
 ) -> Vec<UnexplainedEvents<'a>> {
     let mut events = Vec::new();
     for period in samples.periods.iter().filter(|p| p.sum > 0.0 && !excuses.covers(samples, p)) {
-        let operations = excuses.undated_operations.iter();
-        let own =
-            operations.filter(|work| !period.is_dated && work.from < period.to && period.from < work.to);
-        events.push(UnexplainedEvents { period, count: (period.sum - increase(own) * per_restart).max(0.0) });
+        let explained = count_unwatched_operations(excuses, period) * per_restart;
+        events.push(UnexplainedEvents { period, count: (period.sum - explained).max(0.0) });
     }
     for start in excuses.planned_starts.iter().sorted() {
-        let mut left = per_restart;
-        for event in events.iter_mut().rev() {
-            // The start time that a process reports can be some seconds too early.
-            if time_between(*start, event.period.from) <= SAME_START
-                && time_between(event.period.to, *start) <= MAX_RESTART_TIME
-            {
-                let explained = event.count.min(left);
-                event.count -= explained;
-                left -= explained;
-            }
-        }
+        subtract_restart(&mut events, *start, per_restart);
     }
     events.retain(|event| event.count > 0.0);
     events
+}
+
+/// A watched operation excuses its whole period, so only the others are counted.
+fn count_unwatched_operations(excuses: &Excuses, period: &Period) -> f64 {
+    if period.is_dated {
+        return 0.0;
+    }
+    increase(excuses.undated_operations.iter().filter(|work| work.from < period.to && period.from < work.to))
+}
+
+/// Subtracts up to `per_restart` events around a start, the newest first.
+fn subtract_restart(events: &mut [UnexplainedEvents<'_>], start: Timestamp, per_restart: f64) {
+    let mut left = per_restart;
+    for event in events.iter_mut().rev() {
+        // The start time that a process reports can be some seconds too early.
+        if time_between(start, event.period.from) <= SAME_START
+            && time_between(event.period.to, start) <= MAX_RESTART_TIME
+        {
+            let explained = event.count.min(left);
+            event.count -= explained;
+            left -= explained;
+        }
+    }
 }
 
 fn count_in(samples: &SignalSamples<'_>, time: Episode) -> f64 {
@@ -138,7 +169,8 @@ fn weigh(samples: &SignalSamples<'_>, events: &[UnexplainedEvents<'_>], life: &L
     for episode in life.episodes.iter().rev() {
         let (earlier, own) = rest.split_at(rest.partition_point(|event| event.period.from < episode.from));
         let count = count_within(own, RECENT, now);
-        sum += if rest.len() == events.len() { count } else { count.min(most) };
+        let is_newest_burst = rest.len() == events.len();
+        sum += if is_newest_burst { count } else { count.min(most) };
         rest = earlier;
     }
     sum + count_within(rest, RECENT, now).min(most)

@@ -1,4 +1,13 @@
 //! The times in which a high value is expected: planned work, restarts, and the end of an outage.
+//!
+//! Only a period that etcdtop has watched can be excused. It is excused if:
+//! - it overlaps an operation of etcdtop, or a defragmentation of any member by any tool. This does not apply to
+//!   the signals of the process and of its memory.
+//! - the signal suffers from outages, and the period starts at most 10 s after the member has returned.
+//!   See [`Excuses::is_effect_of_outage`] for these signals.
+//!
+//! Example: m2 starts again at 12:00:00. Its failed requests in a period from 12:00:05 are excused, and those in a
+//! period from 12:00:20 are not. Its slow fsyncs are not excused in either period.
 
 use std::time::Duration;
 
@@ -38,28 +47,42 @@ impl Excuses {
     pub(super) fn new(view: &ClusterView, history: &ClusterHistory) -> Self {
         let mut excuses = Self::default();
         for id in view.members.iter().filter_map(|m| m.id) {
-            for name in [names::DEFRAGMENTATIONS, names::DEFRAGMENTING, names::LEADER_MOVES] {
-                for period in history.periods(id, name).iter().filter(|period| period.max > 0.0) {
-                    if !period.is_dated {
-                        excuses.undated_operations.push(period.clone());
-                    } else if name == names::DEFRAGMENTING {
-                        // It goes on after the scrape that has shown it.
-                        let to = period.to.checked_add(CATCH_UP_TIME).unwrap_or(period.to);
-                        excuses.defragmentations.push(Period { to, ..period.clone() });
-                    } else if name == names::DEFRAGMENTATIONS {
-                        excuses.defragmentations.push(period.clone());
-                    }
-                }
+            excuses.add_operations(history, id);
+            excuses.add_planned_starts(history.starts(id));
+            let elections = within(history.periods(id, names::LEADER_CHANGES), RECENT, view.at);
+            if let Some(last) = elections.iter().rfind(|period| period.sum > 0.0) {
+                excuses.elected_after = excuses.elected_after.max(Some(last.from));
             }
-            for starts in history.starts(id).chunk_by(|a, b| time_between(*a, *b) < MIN_PLANNED_UPTIME) {
-                let is_loop = starts.len() - 1 > MAX_QUICK_RESTARTS;
-                excuses.planned_starts.extend(if is_loop { &starts[..1] } else { starts });
-            }
-            let mut elections = within(history.periods(id, names::LEADER_CHANGES), RECENT, view.at).iter();
-            let last = elections.rfind(|period| period.sum > 0.0);
-            excuses.elected_after = excuses.elected_after.max(last.map(|period| period.from));
         }
         excuses
+    }
+
+    fn add_operations(&mut self, history: &ClusterHistory, id: MemberId) {
+        for name in [names::DEFRAGMENTATIONS, names::DEFRAGMENTING, names::LEADER_MOVES] {
+            for period in history.periods(id, name).iter().filter(|period| period.max > 0.0) {
+                if !period.is_dated {
+                    self.undated_operations.push(period.clone());
+                } else if name == names::DEFRAGMENTING {
+                    // It goes on after the scrape that has shown it.
+                    let to = period.to.checked_add(CATCH_UP_TIME).unwrap_or(period.to);
+                    self.defragmentations.push(Period { to, ..period.clone() });
+                } else if name == names::DEFRAGMENTATIONS {
+                    self.defragmentations.push(period.clone());
+                }
+            }
+        }
+    }
+
+    /// All starts count as planned, except the restarts of a loop.
+    fn add_planned_starts(&mut self, starts: &[Timestamp]) {
+        for in_a_row in starts.chunk_by(|a, b| time_between(*a, *b) < MIN_PLANNED_UPTIME) {
+            let restart_count = in_a_row.len() - 1;
+            if restart_count > MAX_QUICK_RESTARTS {
+                self.planned_starts.push(in_a_row[0]);
+            } else {
+                self.planned_starts.extend(in_a_row);
+            }
+        }
     }
 
     /// Returns whether a high value in this period says nothing about the cluster now.
@@ -81,9 +104,10 @@ impl Excuses {
         let Some(id) = samples.member.id else { return false };
         let end = match (signal.measure, signal.layer) {
             (Measure::Poll(_) | Measure::Gauge(_), Layer::Raft | Layer::Requests) => {
+                // A level is usual again at once, so it gets no time to settle.
                 return samples.history.recovered_at(id).is_some_and(|at| period.to < at);
             }
-            // A client causes these at any time.
+            // No restart explains these events. A client causes them at any time.
             (Measure::Events(_, 0.0), _) => None,
             (_, Layer::Requests) | (Measure::Rate(..), Layer::Raft) => {
                 returned_at(samples, id).max(self.elected_after)
@@ -110,19 +134,20 @@ pub(super) fn is_meaningless(samples: &SignalSamples<'_>) -> bool {
     let SignalSamples { view, member, signal, .. } = *samples;
     match samples.subject {
         Subject::Peer(id) if signal.scope == Scope::Peer => {
-            !is_stable(samples, member) || !view.member(*id).is_some_and(|peer| is_stable(samples, peer))
+            let Some(peer) = view.member(*id) else { return true };
+            !is_stable_end(samples, member) || !is_stable_end(samples, peer)
         }
         // The time of a streamed list includes the waits for its client.
         Subject::Method(method) if signal.is_latency() => method.is_streamed_read(),
-        // The metrics are those of a larger program.
-        _ if signal.is_scraped() && matches!(signal.layer, Layer::Cpu | Layer::Memory) => {
-            view.installation().row().embedded_in.is_some()
-        }
-        _ => false,
+        // If etcd is embedded, the metrics of its process are those of a larger program.
+        _ => signal.is_of_whole_process() && view.installation().row().embedded_in.is_some(),
     }
 }
 
-fn is_stable(samples: &SignalSamples<'_>, m: &MemberView) -> bool {
+/// Returns whether this end of a link responds, and has no outage left in its round trips.
+fn is_stable_end(samples: &SignalSamples<'_>, m: &MemberView) -> bool {
+    if samples.signal.is_latency() && samples.history.came_back(m, ROUND_TRIP_MEMORY) {
+        return false;
+    }
     m.state.is_responding()
-        && !(samples.signal.is_latency() && samples.history.came_back(m, ROUND_TRIP_MEMORY))
 }

@@ -1,4 +1,11 @@
 //! Reads the values of a signal from the history. Nothing here knows about limits or planned work.
+//!
+//! The value of now is the newest level, the rate, ratio or latency of the last 30 s, or the number of events in the
+//! last hour. A value from `/metrics` needs a current scrape. A counter without two scrapes has only its total since
+//! the start of etcd, and the reading says so. The worst value is that of the last hour.
+//!
+//! Example: after its first scrape, `diagnose` has the p99 of all fsyncs since etcd started, shown as `~4.0 ms`.
+//! After the second scrape, it has the p99 of the fsyncs between the two.
 
 use std::time::Duration;
 
@@ -14,6 +21,9 @@ use crate::model::metrics::quantity::Quantity;
 use crate::model::metrics::{NOW, RECENT};
 use crate::model::units::time_between;
 use crate::model::{ClusterEvidence, MemberId, MemberView};
+
+/// Scrapes come a little late. The sentence about a longer period says how long it is.
+const MAX_LENGTH_WITHOUT_REMARK: Duration = Duration::from_secs(NOW.as_secs() + 5);
 
 /// Everything that is known about one signal of one member.
 pub(super) struct SignalSamples<'a> {
@@ -36,7 +46,10 @@ impl<'a> SignalSamples<'a> {
         subject: &'a Subject,
     ) -> Self {
         let owner = if signal.has_one_series() { Some(WHOLE_CLUSTER) } else { member.id };
-        let periods = owner.map_or(&[][..], |id| history.periods_of(id, signal.name, subject));
+        let periods = match owner {
+            Some(id) => history.periods_of(id, signal.name, subject),
+            None => &[],
+        };
         Self { view: evidence, history, member, signal, subject, periods, owner }
     }
 
@@ -67,25 +80,25 @@ impl<'a> SignalSamples<'a> {
     }
 
     /// Returns the rate, ratio or latency of now, from the periods that `is_counted` accepts.
-    pub(super) fn combine(&self, is_counted: impl Fn(&&Period) -> bool) -> Option<Quantity> {
-        let periods = self.window(self.now_span()).iter().filter(&is_counted);
+    pub(super) fn value_of_now(&self, is_counted: impl Fn(&Period) -> bool) -> Option<Quantity> {
+        let periods = self.window(self.now_span()).iter().filter(|period| is_counted(period));
         let number = match self.signal.measure {
             Measure::Latency(quantile, _) => return calls(periods).estimate(quantile),
             // The series of a method starts with its first call, and the time before it counts too.
             Measure::Rate(..) if self.signal.is_of_method() => {
-                let seconds: f64 = self.scrapes(NOW).iter().filter(&is_counted).map(|p| p.weight).sum();
-                increase(periods) / seconds
+                let scrapes = self.scrapes(NOW).iter().filter(|period| is_counted(period));
+                increase(periods) / scrapes.map(|period| period.weight).sum::<f64>()
             }
             _ => average(periods)?,
         };
-        number.is_finite().then(|| Quantity::exact(number))
+        if number.is_finite() { Some(Quantity::exact(number)) } else { None }
     }
 
     /// A member that waits for its disk answers scrapes, but not `Status`.
     fn has_current_scrape(&self) -> bool {
         let m = self.member;
         let is_answering =
-            m.state.is_responding() || m.state.can_be_measured() && m.metrics_at > Some(m.since);
+            m.state.is_responding() || (m.state.can_be_measured() && m.metrics_at > Some(m.since));
         is_answering && self.history.has_current_scrape(m, self.view.at)
     }
 }
@@ -94,70 +107,99 @@ impl<'a> SignalSamples<'a> {
 pub(super) fn measure(samples: &SignalSamples<'_>) -> Option<Reading> {
     let SignalSamples { view, member, signal, .. } = *samples;
     let mut reading = Reading::new(signal, member, samples.subject.clone());
-    let level = match signal.measure {
-        Measure::Level(read) => read(view, member),
-        Measure::Poll(read) if member.state.is_responding() => read(member),
-        Measure::Progress(_) if member.state.is_healthy() => {
-            samples.history.rate(samples.owner?, signal.name)
+    match signal.measure {
+        Measure::Level(read) => set_level(&mut reading, read(view, member)),
+        Measure::Poll(read) => {
+            if member.state.is_responding() {
+                set_level(&mut reading, read(member));
+            }
         }
-        Measure::Gauge(read) if samples.has_current_scrape() => read(member.metrics.as_ref()?),
-        Measure::Poll(_) | Measure::Progress(_) | Measure::Gauge(_) => None,
+        Measure::Progress(_) => {
+            if member.state.is_healthy() {
+                set_level(&mut reading, samples.history.rate(samples.owner?, signal.name));
+            }
+        }
+        Measure::Gauge(read) => {
+            if samples.has_current_scrape() {
+                set_level(&mut reading, read(member.metrics.as_ref()?));
+            }
+        }
         Measure::Rate(..) | Measure::Ratio(..) | Measure::Latency(..) | Measure::Events(..) => {
             if samples.has_current_scrape() && !signal.is_frozen(view, samples.subject) {
                 measure_counter(&mut reading, samples);
             }
-            None
         }
-    };
-    if let Some(level) = level.filter(|level| level.is_finite()) {
-        reading.now = Some(Quantity::exact(level));
-        reading.judgement = Judgement::Done;
     }
     reading.worst = worst(samples);
-    // A command reads its host after its last view.
+    // A command reads its host after its last view, so the history lacks that value.
     if reading.worst.is_none() && !reading.is_since_start {
         reading.worst = reading.now.map(|now| (now, view.at));
     }
     reading.stall = stall(&reading, samples);
-    (reading.now.is_some() || reading.worst.is_some() || reading.total.is_some()).then_some(reading)
+    if reading.now.is_none() && reading.worst.is_none() && reading.total.is_none() {
+        return None;
+    }
+    Some(reading)
+}
+
+fn set_level(reading: &mut Reading, level: Option<f64>) {
+    if let Some(level) = level
+        && level.is_finite()
+    {
+        reading.now = Some(Quantity::exact(level));
+        reading.judgement = Judgement::Done;
+    }
 }
 
 fn measure_counter(reading: &mut Reading, samples: &SignalSamples<'_>) {
     let signal = samples.signal;
     let whole_life = samples.since_start();
     reading.judgement = Judgement::Done;
-    reading.total = whole_life
-        .as_ref()
-        .map(|period| if signal.is_latency() { period.highest() } else { Quantity::exact(period.sum) });
-    let has_only_total = match signal.measure {
+    if let Some(period) = &whole_life {
+        reading.total =
+            Some(if signal.is_latency() { period.highest() } else { Quantity::exact(period.sum) });
+    }
+    match signal.measure {
         Measure::Events(..) => {
-            let periods = samples.last_hour().iter();
-            let dated = increase(periods.clone().filter(|period| period.is_dated));
-            reading.now = reading.total.map(|_| Quantity::exact(events_of_last_hour(samples)));
-            let all = increase(periods);
-            // The total lacks the events of an earlier process.
-            dated == 0.0 && all > 0.0 && reading.total.is_some_and(|total| total.number >= all)
+            if whole_life.is_some() {
+                reading.now = Some(Quantity::exact(events_of_last_hour(samples)));
+            }
         }
-        // The slowest call since the start says nothing about now.
-        Measure::Latency(quantile, _) => {
-            reading.now = samples.combine(|_| true);
-            quantile < 1.0 && (samples.periods.is_empty() || samples.scrapes(NOW).is_empty())
-        }
+        Measure::Latency(..) => reading.now = samples.value_of_now(|_| true),
         _ => {
-            reading.now = samples.combine(|_| true);
+            reading.now = samples.value_of_now(|_| true);
             let periods = samples.window(NOW);
-            reading.increase = (!periods.is_empty()).then(|| increase(periods));
-            samples.scrapes(NOW).is_empty()
+            if !periods.is_empty() {
+                reading.increase = Some(increase(periods));
+            }
         }
-    };
-    if has_only_total && let Some(period) = whole_life {
-        reading.now = Some(period.highest());
+    }
+    if let Some(whole_life) = whole_life
+        && has_only_total(samples, &whole_life)
+    {
+        reading.now = Some(whole_life.highest());
         reading.is_since_start = true;
     } else if let [only] = samples.scrapes(samples.now_span())
-        && only.length() > NOW + NOW / 6
+        && only.length() > MAX_LENGTH_WITHOUT_REMARK
         && signal.unit != Unit::Events
     {
         reading.remark = Some(Remark::Covers(only.length()));
+    }
+}
+
+/// Returns whether the total since the start must stand in for the value of now.
+fn has_only_total(samples: &SignalSamples<'_>, whole_life: &Period) -> bool {
+    match samples.signal.measure {
+        Measure::Events(..) => {
+            let all = increase(samples.last_hour());
+            let dated = increase(samples.last_hour().iter().filter(|period| period.is_dated));
+            // A smaller total lacks the events of an earlier process.
+            dated == 0.0 && all > 0.0 && whole_life.sum >= all
+        }
+        // The slowest call since the start says nothing about now.
+        Measure::Latency(..) if samples.signal.is_slowest_call() => false,
+        Measure::Latency(..) => samples.periods.is_empty() || samples.scrapes(NOW).is_empty(),
+        _ => samples.scrapes(NOW).is_empty(),
     }
 }
 
@@ -170,9 +212,7 @@ fn events_of_last_hour(samples: &SignalSamples<'_>) -> f64 {
 fn worst(samples: &SignalSamples<'_>) -> Option<(Quantity, Timestamp)> {
     let own = samples.last_hour();
     if let Measure::Events(..) = samples.signal.measure {
-        let last = own.iter().rfind(|period| period.sum > 0.0).or(own.last())?;
-        let count = events_of_last_hour(samples);
-        return (count > 0.0 || last.sum == 0.0).then(|| (Quantity::exact(count), last.to));
+        return events_with_last_time(samples);
     }
     let past = samples.history.past_periods(samples.owner?, samples.signal.name, samples.subject);
     let old = past.partition_point(|period| time_between(period.from, samples.view.at) > RECENT);
@@ -189,20 +229,30 @@ fn worst(samples: &SignalSamples<'_>) -> Option<(Quantity, Timestamp)> {
     }
 }
 
-/// etcd counts a call only when it ends. So the last finished calls are the only sign of a stall.
+/// Returns the number of events in the last hour, and the time of the last one.
+fn events_with_last_time(samples: &SignalSamples<'_>) -> Option<(Quantity, Timestamp)> {
+    let periods = samples.last_hour();
+    let count = events_of_last_hour(samples);
+    match periods.iter().rfind(|period| period.sum > 0.0) {
+        Some(last) if count > 0.0 => Some((Quantity::exact(count), last.to)),
+        // There were events, but all of them may be older than an hour.
+        Some(_) => None,
+        None => Some((Quantity::exact(count), periods.last()?.to)),
+    }
+}
+
+/// Returns the value that is high enough to explain why the member does not respond.
 fn stall(reading: &Reading, samples: &SignalSamples<'_>) -> Option<Quantity> {
     let limit = samples.signal.stall?;
-    let value = if !samples.signal.is_latency() {
-        reading.now?
-    } else if samples.history.has_current_scrape(samples.member, samples.view.at) {
-        samples
-            .window(NOW)
-            .iter()
-            .chain(samples.window(2 * NOW).last())
-            .map(Period::highest)
-            .reduce(Quantity::max)?
-    } else {
+    let value = if samples.signal.is_latency() { highest_recent_latency(samples)? } else { reading.now? };
+    if value.number >= limit { Some(value) } else { None }
+}
+
+/// etcd counts a call only when it ends. So the last finished calls are the only sign of a stall.
+fn highest_recent_latency(samples: &SignalSamples<'_>) -> Option<Quantity> {
+    if !samples.history.has_current_scrape(samples.member, samples.view.at) {
         return None;
-    };
-    (value.number >= limit).then_some(value)
+    }
+    let last_finished = samples.window(2 * NOW).last();
+    samples.window(NOW).iter().chain(last_finished).map(Period::highest).reduce(Quantity::max)
 }

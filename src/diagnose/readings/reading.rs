@@ -6,9 +6,9 @@ use itertools::Itertools;
 use jiff::Timestamp;
 
 use crate::advice::next_step::NextStep;
+use crate::diagnose::finding::MemberKey;
 use crate::diagnose::finding::life::{Life, LifeStage};
 use crate::diagnose::finding::measurement::Unit;
-use crate::diagnose::finding::{Layer, MemberKey};
 use crate::diagnose::signals::{Signal, Subject};
 use crate::model::metrics::GrpcMethod;
 use crate::model::metrics::quantity::{Accuracy, Quantity};
@@ -66,6 +66,17 @@ pub(super) enum Remark {
         value: f64,
         age: Duration,
     },
+}
+
+impl Remark {
+    fn describe(self, unit: Unit) -> String {
+        match self {
+            Self::Covers(time) => format!("measured over the last {}", age(time)),
+            Self::OthersAtMost(value) => format!("others at most {}", unit.format(value)),
+            Self::Grown { from, time } => format!("up from {} in {}", unit.format(from), age(time)),
+            Self::WasHigher { value, age: time } => format!("{} ago: {}", age(time), unit.format(value)),
+        }
+    }
 }
 
 /// The values of one signal on one member, in the unit of the signal. `None` means unknown.
@@ -137,7 +148,7 @@ impl Reading {
     /// Returns `None` if the value of now is usual.
     pub fn severity(&self) -> Option<Severity> {
         let problem = self.problem.as_ref()?;
-        (problem.life.stage != LifeStage::Ended).then_some(problem.severity)
+        if problem.life.stage == LifeStage::Ended { None } else { Some(problem.severity) }
     }
 
     /// Returns a value with its unit.
@@ -173,13 +184,16 @@ impl Reading {
     /// Returns the worst latency if it was critical, which is worth showing after it is over.
     pub fn past_peak(&self) -> Option<Quantity> {
         let worst = self.worst.map(|(value, _)| value);
-        match self.signal.stall {
-            Some(limit) if self.signal.is_slowest_call() => {
-                worst.into_iter().chain(self.total).find(|value| value.number >= limit)
-            }
-            _ if self.signal.is_latency() => worst.filter(|value| value.number > self.signal.limits.critical),
-            _ => None,
+        if let Some(stall) = self.signal.stall
+            && self.signal.is_slowest_call()
+        {
+            // A stall before the last hour is still in the total.
+            return worst.into_iter().chain(self.total).find(|value| value.number >= stall);
         }
+        if !self.signal.is_latency() {
+            return None;
+        }
+        worst.filter(|value| value.number > self.signal.limits.critical)
     }
 
     /// Returns the name of the peer or of the method.
@@ -228,27 +242,26 @@ impl Reading {
         place: Option<MemberGroup>,
     ) -> Sentence {
         let Some(now) = self.now else { return format!("{} is unknown", self.signal.label()).into() };
-        let unit = self.signal.unit;
-        let end = match (self.remark, unit) {
-            (Some(Remark::Covers(time)), _) => format!(" (measured over the last {})", age(time)),
-            (Some(Remark::OthersAtMost(value)), _) => format!(" (others at most {})", unit.format(value)),
-            (Some(Remark::Grown { from, time }), _) => {
-                format!(" (up from {} in {})", unit.format(from), age(time))
-            }
-            (Some(Remark::WasHigher { value, age: time }), _) => {
-                format!(" ({} ago: {})", age(time), unit.format(value))
-            }
-            (None, Unit::Events) if self.is_since_start => {
-                let started_at = self.member.find(view).and_then(|m| m.metrics.as_ref()?.started_at);
-                format!(" since its start {} ago", age(time_between(started_at.unwrap_or(view.at), view.at)))
-            }
-            (None, Unit::Events) => " in the last hour".into(),
-            (None, _) if self.is_since_start => " (measured since its start)".into(),
-            (None, _) => String::new(),
-        };
+        let end = self.describe_circumstances(view);
         let Some(place) = place else { return self.fill(self.signal.text, now, "", subject).with(end) };
         let prefix = if place.members.len() > 1 { "up to " } else { "" };
         sentence!("{}{}{}", self.fill(self.signal.text, now, prefix, subject), Part::Place(place), end)
+    }
+
+    /// Returns the end of the statement: its remark, or else the time that the value covers.
+    fn describe_circumstances(&self, view: &ClusterView) -> String {
+        let unit = self.signal.unit;
+        if let Some(remark) = self.remark {
+            return format!(" ({})", remark.describe(unit));
+        }
+        if !self.is_since_start {
+            return if unit == Unit::Events { " in the last hour".into() } else { String::new() };
+        }
+        if unit != Unit::Events {
+            return " (measured since its start)".into();
+        }
+        let started_at = self.member.find(view).and_then(|m| m.metrics.as_ref()?.started_at);
+        format!(" since its start {} ago", age(time_between(started_at.unwrap_or(view.at), view.at)))
     }
 
     /// Like [`Self::statement`], in the past tense.
@@ -282,8 +295,10 @@ impl Reading {
         {
             return NextStep::with_action(step.text, action.clone());
         }
-        let host = self.member.find(evidence).and_then(|m| evidence.known_host(m));
-        let pid = host.map_or_else(|| "PID".into(), |host| host.pid.to_string());
+        let pid = match self.member.find(evidence).and_then(|m| evidence.known_host(m)) {
+            Some(host) => host.pid.to_string(),
+            None => "PID".into(),
+        };
         evidence.installation().steps(self.signal.next, &[("pid", &pid)])
     }
 }
@@ -292,35 +307,53 @@ impl Reading {
 pub fn explain_values(signal: &Signal, readings: &[Reading], evidence: &ClusterEvidence) -> Vec<String> {
     let own = readings.iter().filter(|r| r.signal.name == signal.name).collect_vec();
     let mut sentences = Vec::new();
-    let unusual = own.iter().filter(|r| r.is_unusual());
-    if let Some(worst) =
-        unusual.max_by(|a, b| a.severity().cmp(&b.severity()).then(a.number().total_cmp(&b.number())))
+    sentences.extend(describe_most_unusual(signal, &own, evidence));
+    sentences.extend(describe_missing_values(signal, &own, evidence));
+    let scope = if signal.is_of_whole_process() { evidence.process_scope() } else { String::new() };
+    sentences.push(format!("{}{scope}", signal.meaning));
+    sentences
+}
+
+fn describe_most_unusual(signal: &Signal, readings: &[&Reading], view: &ClusterView) -> Option<String> {
+    let unusual = readings.iter().filter(|r| r.is_unusual());
+    let worst =
+        unusual.max_by(|a, b| a.severity().cmp(&b.severity()).then(a.number().total_cmp(&b.number())));
+    let Some(worst) = worst else {
+        if readings.iter().any(|r| signal.limits.severity(r.number()).is_some()) {
+            return Some("Not marked: it has ended, was planned, or has few samples.".into());
+        }
+        return None;
+    };
+    if worst.severity().is_none()
+        && let Some(peak) = worst.past_peak()
     {
-        let name = worst.member.find(evidence).map(MemberView::label).unwrap_or_default();
-        sentences.push(match (worst.severity(), worst.past_peak()) {
-            (None, Some(peak)) => {
-                format!("The worst value of {name} was {}.", signal.unit.format_quantity(peak))
-            }
-            _ => format!("Unusual: {}.", worst.describe_with_member(evidence)),
-        });
-    } else if own.iter().any(|r| signal.limits.severity(r.number()).is_some()) {
-        sentences.push("Not marked: it has ended, was planned, or has few samples.".into());
+        let name = worst.member.find(view).map(MemberView::label).unwrap_or_default();
+        return Some(format!("The worst value of {name} was {}.", signal.unit.format_quantity(peak)));
     }
+    Some(format!("Unusual: {}.", worst.describe_with_member(view)))
+}
+
+/// Neighbours with the same reason share a sentence.
+fn describe_missing_values(
+    signal: &Signal,
+    readings: &[&Reading],
+    evidence: &ClusterEvidence,
+) -> Vec<String> {
     let mut missing = Vec::new();
     for m in &evidence.members {
-        let mut of_member = own.iter().filter(|r| r.member == MemberKey::of(m));
-        if of_member.clone().all(|r| r.now.is_none()) {
-            let is_idle = of_member.any(|r| r.judgement != Judgement::Unknown);
-            missing.push((m, if is_idle { "no calls now" } else { missing_reason(signal, evidence, m) }));
+        let of_member = readings.iter().filter(|r| r.member == MemberKey::of(m)).collect_vec();
+        if of_member.iter().any(|r| r.now.is_some()) {
+            continue;
         }
+        let was_read = of_member.iter().any(|r| r.judgement != Judgement::Unknown);
+        let reason = if was_read { "no calls now" } else { missing_reason(signal, evidence, m) };
+        missing.push((m, reason));
     }
-    for group in missing.chunk_by(|a, b| a.1 == b.1) {
-        let names = group.iter().map(|(m, _)| m.label()).join(", ");
-        sentences.push(format!("No value for {names} ({}).", group[0].1));
+    let mut sentences = Vec::new();
+    for (reason, group) in &missing.into_iter().chunk_by(|(_, reason)| *reason) {
+        let names = group.map(|(m, _)| m.label()).join(", ");
+        sentences.push(format!("No value for {names} ({reason})."));
     }
-    let is_of_process = signal.is_scraped() && matches!(signal.layer, Layer::Cpu | Layer::Memory);
-    let scope = if is_of_process { evidence.process_scope() } else { String::new() };
-    sentences.push(format!("{}{scope}", signal.meaning));
     sentences
 }
 

@@ -144,7 +144,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         unit: Unit::PerSecond,
         source: "grpc_server_handled_total",
         measure: Rate(calls, ONE),
-        own_calls: |s, method| (*method == range_method()).then_some(s.own_reads.unwrap_or(0)),
+        own_calls: |s, method| if *method == range_method() { Some(s.own_reads.unwrap_or(0)) } else { None },
         scope: Scope::Method,
         text: "{subject} {}",
         meaning: "The finished calls of one method. The Members screen shows the busiest method.",

@@ -62,7 +62,10 @@ pub(super) static SIGNALS: &[Signal] = &[
         source: "process_start_time_seconds",
         measure: Level(|view, m| {
             let started_at = m.metrics.as_ref()?.started_at?;
-            m.state.can_be_measured().then(|| time_between(started_at, view.at).as_secs_f64())
+            if !m.state.can_be_measured() {
+                return None;
+            }
+            Some(time_between(started_at, view.at).as_secs_f64())
         }),
         direction: Direction::LowerIsWorse,
         meaning: "All counters of etcd start with its process.",
@@ -492,7 +495,7 @@ fn memory_use(evidence: &ClusterEvidence, m: &MemberView) -> Option<f64> {
     let limit = host.memory_limit.ok().flatten().map_or(memory.total, |limit| limit.min(memory.total));
     let share = memory.anonymous.share_of(limit);
     // An unknown limit can be far below the memory of the host, so a small share proves nothing.
-    (host.memory_limit.is_ok() || share > MAX_MEMORY_SHARE).then_some(share)
+    if host.memory_limit.is_ok() || share > MAX_MEMORY_SHARE { Some(share) } else { None }
 }
 
 /// Returns the median, so that one wrong clock does not count for the other members.

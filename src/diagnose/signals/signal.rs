@@ -232,9 +232,17 @@ impl Signal {
         !matches!(self.measure, Measure::Level(_) | Measure::Poll(_) | Measure::Progress(_))
     }
 
+    /// Returns whether the value is the CPU or memory of the process, which can be more than etcd, as in k3s.
+    pub(crate) fn is_of_whole_process(&self) -> bool {
+        self.is_scraped() && matches!(self.layer, Layer::Cpu | Layer::Memory)
+    }
+
     /// Returns the name in tables.
     pub fn label(&self) -> String {
-        self.label.map_or_else(|| self.name.replace('_', " "), str::to_owned)
+        match self.label {
+            Some(label) => label.to_owned(),
+            None => self.name.replace('_', " "),
+        }
     }
 
     /// Returns the label with the quantile of a latency, such as `fsync p99`.
@@ -307,7 +315,9 @@ impl Signal {
         let mut parts: Vec<_> = levels
             .map(|(severity, limit)| format!("{} above {}", severity.as_str(), self.unit.format(limit)))
             .collect();
-        parts.extend(self.compare_from.map(|from| format!("compared from {} on", self.unit.format(from))));
+        if let Some(from) = self.compare_from {
+            parts.push(format!("compared from {} on", self.unit.format(from)));
+        }
         parts.join(", ")
     }
 }

@@ -16,6 +16,9 @@ pub const IN_USE_WARNING: u8 = 50;
 
 /// Returns how urgent a defragmentation is. Less in use is never less urgent.
 ///
+/// It is a warning if less than half of a large file is in use, or if only its free pages take it above 80% of
+/// the quota. It is a note if it frees a good part of the file, or 5% of a quota that is nearly full.
+///
 /// The findings and the rule `dbFragmented` share it, so the weekly job ends every such finding.
 pub fn fragmentation(size: Bytes, in_use: Bytes, quota: Option<Bytes>) -> Option<Severity> {
     /// The smallest file for which the alert of the etcd mixin can fire.
@@ -24,13 +27,17 @@ pub fn fragmentation(size: Bytes, in_use: Bytes, quota: Option<Bytes>) -> Option
     let free = size.saturating_sub(in_use);
     let is_large = size > LARGE || size.share_of(quota) > 0.5;
     let is_mostly_free = is_large && in_use.share_of(size) < to_share(IN_USE_WARNING);
-    let limit = to_share(QUOTA_WARNING);
-    if is_mostly_free || size.share_of(quota) > limit && in_use.share_of(quota) <= limit {
+    let is_near_quota = size.share_of(quota) > to_share(QUOTA_WARNING);
+    let stays_near_quota = in_use.share_of(quota) > to_share(QUOTA_WARNING);
+    if is_mostly_free || (is_near_quota && !stays_near_quota) {
         return Some(Severity::Warning);
     }
     // A large file always has some free pages.
     let is_worth_it = free > LARGE && in_use.share_of(size) < to_share(IN_USE_NOTE);
-    (is_worth_it || size.share_of(quota) > limit && free.share_of(quota) > 0.05).then_some(Severity::Note)
+    if is_worth_it || (is_near_quota && free.share_of(quota) > 0.05) {
+        return Some(Severity::Note);
+    }
+    None
 }
 
 pub fn to_share(percent: u8) -> f64 {

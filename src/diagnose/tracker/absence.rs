@@ -1,7 +1,11 @@
 //! Decides what it means that a rule no longer finds a problem. An unknown value ends nothing.
+//!
+//! Example: the quota of m1 was nearly full. If m1 now reports a small db, the problem is disproved. If the quorum
+//! is lost, the problem is hidden. If m1 has left the cluster, the problem cannot come back.
 
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::{Finding, FindingKind, MemberKey};
+use crate::model::ClusterView;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AbsenceReason {
@@ -25,13 +29,23 @@ pub(super) fn explain_absence(finding: &Finding, input: &Evidence<'_>) -> Absenc
     }
     let rule = finding.rule();
     // Only signals are still measured in an outage.
-    if view.outage().is_some() && finding.kind != FindingKind::Signal || (rule.is_hidden)(finding, input) {
+    if view.outage().is_some() && finding.kind != FindingKind::Signal {
+        return AbsenceReason::Hidden;
+    }
+    if (rule.is_hidden)(finding, input) {
         return AbsenceReason::Hidden;
     }
     if (rule.is_measured)(finding, input) { AbsenceReason::Disproved } else { AbsenceReason::Unmeasured }
 }
 
 fn are_removed(members: &[MemberKey], input: &Evidence<'_>) -> bool {
-    let is_removed = |key: &MemberKey| matches!(key, MemberKey::Id(id) if !input.view.member(*id).is_some_and(|m| m.listed));
-    input.view.member_count() > 0 && !members.is_empty() && members.iter().all(is_removed)
+    let view = input.view;
+    view.member_count() > 0 && !members.is_empty() && members.iter().all(|key| is_removed(key, view))
+}
+
+fn is_removed(key: &MemberKey, view: &ClusterView) -> bool {
+    match key {
+        MemberKey::Id(id) => view.member(*id).is_none_or(|m| !m.listed),
+        MemberKey::Label(_) => false,
+    }
 }

@@ -1,5 +1,7 @@
 //! What has started, changed and ended between two views, for the timeline and for `diagnose --watch`.
 
+use std::cmp::Ordering;
+
 use serde::Serialize;
 
 use super::FindingTracker;
@@ -52,35 +54,53 @@ impl ReportedFindings {
         is_wanted: fn(&Finding) -> bool,
     ) -> Vec<(FindingChange, Finding)> {
         let mut changes = Vec::new();
+        for ended in self.take_ended(tracker, findings) {
+            changes.push((FindingChange::Over, ended));
+        }
+        for finding in findings.iter().filter(|f| is_wanted(f)) {
+            if let Some(change) = self.note(finding) {
+                changes.push((change, finding.clone()));
+            }
+        }
+        self.traced.retain(|key| self.open.iter().any(|(f, _)| f.key == *key));
+        changes
+    }
+
+    /// Removes the findings that are no longer open. Returns those whose end must be reported.
+    fn take_ended(&mut self, tracker: &FindingTracker, findings: &[Finding]) -> Vec<Finding> {
+        let mut ended = Vec::new();
         for (old, weight) in std::mem::take(&mut self.open) {
             match tracker.follow_up(&old) {
-                Some(now) if now.life.stage == LifeStage::Ended => changes.push((FindingChange::Over, now)),
+                Some(now) if now.life.stage == LifeStage::Ended => ended.push(now),
                 Some(now) => self.open.push((now, weight)),
                 None if findings.iter().flat_map(Finding::parts).any(|f| f.key == old.key) => {
                     self.open.push((old, weight));
                 }
                 // A worse finding has replaced it.
                 None if old.parts()[0].can_end() => {}
-                None => changes.push((FindingChange::Over, old)),
+                None => ended.push(old),
             }
         }
-        for f in findings.iter().filter(|f| is_wanted(f)) {
-            let weight = Weight::of(f);
-            let is_newly_traced = f.culprit().is_some() && !self.traced.contains(&f.key);
-            if is_newly_traced {
-                self.traced.push(f.key.clone());
-            }
-            match self.open.extract_if(.., |(old, _)| old.key == f.key).map(|(_, before)| before).max() {
-                None => changes.push((FindingChange::Found, f.clone())),
-                Some(before) if before < weight => changes.push((FindingChange::Worse, f.clone())),
-                Some(before) if before > weight => changes.push((FindingChange::Better, f.clone())),
-                Some(_) if is_newly_traced => changes.push((FindingChange::Traced, f.clone())),
-                Some(_) => {}
-            }
-            self.open.push((f.clone(), weight));
+        ended
+    }
+
+    /// Stores a finding as open, and returns how it differs from its last report.
+    fn note(&mut self, finding: &Finding) -> Option<FindingChange> {
+        let is_newly_traced = finding.culprit().is_some() && !self.traced.contains(&finding.key);
+        if is_newly_traced {
+            self.traced.push(finding.key.clone());
         }
-        self.traced.retain(|key| self.open.iter().any(|(f, _)| f.key == *key));
-        changes
+        let earlier = self.open.extract_if(.., |(old, _)| old.key == finding.key);
+        let earlier_weight = earlier.map(|(_, weight)| weight).max();
+        let weight = Weight::of(finding);
+        self.open.push((finding.clone(), weight));
+        let Some(earlier_weight) = earlier_weight else { return Some(FindingChange::Found) };
+        match weight.cmp(&earlier_weight) {
+            Ordering::Greater => Some(FindingChange::Worse),
+            Ordering::Less => Some(FindingChange::Better),
+            Ordering::Equal if is_newly_traced => Some(FindingChange::Traced),
+            Ordering::Equal => None,
+        }
     }
 }
 

@@ -62,22 +62,26 @@ pub struct TopClient {
 /// The top request needs the log of the member, and the top client needs its host.
 pub fn member_load(evidence: &ClusterEvidence, signals: &[Reading], m: &MemberView) -> MemberLoad {
     let own = signals.iter().filter(|r| r.member == MemberKey::of(m)).collect_vec();
-    let rate = |name: &str| Some(own.iter().find(|r| r.signal.name == name)?.current()?.number);
-    let sent = rate(names::CLIENT_READS);
+    let sent = current_rate(&own, names::CLIENT_READS);
     let calls = own.iter().filter(|r| r.signal.name == names::CALLS);
     let reads = calls.filter(|r| r.method().is_some_and(GrpcMethod::is_read)).filter_map(|r| r.current());
     let reads = reads.fold(0.0, |sum, rate| sum + rate.number);
     let streamed_reads = StreamedReads::find(own.iter().copied()).filter(|streams| streams.rate > 0.0);
     MemberLoad {
-        writes_per_second: rate(names::WRITES),
+        writes_per_second: current_rate(&own, names::WRITES),
         // A method without calls has no reading. The bytes show whether rates are known.
-        reads_per_second: sent.is_some().then_some(reads),
+        reads_per_second: if sent.is_some() { Some(reads) } else { None },
         sent_bytes_per_second: sent,
         slow_requests: count_slow_requests(&own, streamed_reads),
         top_request: find_top_request(evidence, m),
         top_client: find_top_client(evidence, m),
         streamed_reads,
     }
+}
+
+fn current_rate(readings: &[&Reading], signal: &str) -> Option<f64> {
+    let reading = readings.iter().find(|r| r.signal.name == signal)?;
+    Some(reading.current()?.number)
 }
 
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // the increase of counters
@@ -138,7 +142,7 @@ impl MemberLoad {
             }
             (None, _) => {}
         }
-        (!parts.is_empty()).then(|| parts.join("; "))
+        if parts.is_empty() { None } else { Some(parts.join("; ")) }
     }
 }
 
