@@ -4,7 +4,6 @@
 use std::path::Path;
 use std::time::Duration;
 
-use itertools::Itertools;
 use serde::Serialize;
 
 use super::finding::{Finding, MemberKey};
@@ -146,41 +145,76 @@ pub struct NotRead {
     pub reason: String,
 }
 
+const NOT_ON_HOST: &str = "not found on this host";
+
 /// Returns the unread sources of the members that have a state. Members with the same reason share an entry.
 pub fn list_not_read(evidence: &ClusterEvidence) -> Vec<NotRead> {
-    let mut list = Vec::<NotRead>::new();
-    for (source, m) in ["metrics", "host", "log"].into_iter().cartesian_product(&evidence.members) {
-        if evidence.is_unmatched_endpoint(m) {
-            continue;
-        }
-        let Some(reason) = reason(evidence, m, source) else { continue };
-        match list.iter_mut().find(|entry| entry.source == source && entry.reason == reason) {
-            Some(entry) => entry.members.push(m.label()),
-            None => list.push(NotRead { source, members: vec![m.label()], reason }),
-        }
-    }
+    let mut list = Vec::new();
+    list.extend(group_by_reason(evidence, "metrics", why_no_metrics));
+    list.extend(group_by_reason(evidence, "host", |m| why_no_host(evidence, m)));
+    list.extend(group_by_reason(evidence, "log", |m| why_no_log(evidence, m)));
     for hung in &evidence.hung_mounts {
         list.push(NotRead { source: "files", members: Vec::new(), reason: hung.to_string() });
     }
     list
 }
 
-fn reason(evidence: &ClusterEvidence, m: &MemberView, source: &str) -> Option<String> {
-    let is_inspected = evidence.local_etcd_of(m).is_some();
-    let reason = match (source, evidence.of(m).host.as_deref(), evidence.of(m).log.as_deref()) {
-        ("metrics", ..) if !m.state.is_responding() => m.state.label(),
-        ("metrics", ..) if m.metrics_error.is_some() => {
-            return m.metrics_error.as_ref().map(ToString::to_string);
+/// `reason_of` returns `None` if the source was read on that member.
+fn group_by_reason(
+    evidence: &ClusterEvidence,
+    source: &'static str,
+    reason_of: impl Fn(&MemberView) -> Option<String>,
+) -> Vec<NotRead> {
+    let mut list = Vec::<NotRead>::new();
+    for m in &evidence.members {
+        if evidence.is_unmatched_endpoint(m) {
+            continue;
         }
-        ("metrics", ..) if m.metrics.is_none() => "not scraped",
-        ("metrics", ..) | ("host", Some(Ok(_)), _) => return None,
-        ("host", None, _) if is_inspected => return None,
-        ("log", ..) if evidence.log_of(m).is_some() => return None,
-        ("log", _, Some(Err(reason))) | (_, Some(Err(reason)), _) => reason,
-        ("log", host, _) if is_inspected || host.is_some() => "no log was found",
-        _ => "not found on this host",
-    };
-    Some(reason.into())
+        let Some(reason) = reason_of(m) else { continue };
+        match list.iter_mut().find(|entry| entry.reason == reason) {
+            Some(entry) => entry.members.push(m.label()),
+            None => list.push(NotRead { source, members: vec![m.label()], reason }),
+        }
+    }
+    list
+}
+
+fn why_no_metrics(m: &MemberView) -> Option<String> {
+    if !m.state.is_responding() {
+        return Some(m.state.label().into());
+    }
+    if let Some(error) = &m.metrics_error {
+        return Some(error.to_string());
+    }
+    if m.metrics.is_none() {
+        return Some("not scraped".into());
+    }
+    None
+}
+
+fn why_no_host(evidence: &ClusterEvidence, m: &MemberView) -> Option<String> {
+    match evidence.of(m).host.as_deref() {
+        Some(Err(reason)) => Some((*reason).into()),
+        None if evidence.local_etcd_of(m).is_none() => Some(NOT_ON_HOST.into()),
+        _ => None,
+    }
+}
+
+fn why_no_log(evidence: &ClusterEvidence, m: &MemberView) -> Option<String> {
+    if evidence.log_of(m).is_some() {
+        return None;
+    }
+    let own = evidence.of(m);
+    if let Some(Err(reason)) = own.log.as_deref() {
+        return Some((*reason).into());
+    }
+    if let Some(Err(reason)) = own.host.as_deref() {
+        return Some((*reason).into());
+    }
+    if own.host.is_some() || evidence.local_etcd_of(m).is_some() {
+        return Some("no log was found".into());
+    }
+    Some(NOT_ON_HOST.into())
 }
 
 /// Returns one line that names the members whose clients cannot be read, and what helps.
@@ -195,15 +229,14 @@ pub fn describe_unread_clients(evidence: &ClusterEvidence) -> Option<String> {
             _ => {}
         }
     }
-    match elsewhere {
-        0 if evidence.has_peer_quorum() => Some("run etcdtop on the other hosts to see their clients".into()),
-        0 if evidence.members.iter().all(|m| evidence.of(m).host.is_none()) => {
-            Some("unknown: no member responds".into())
-        }
-        0 => None,
-        count if count == evidence.members.len() => {
-            Some("no member was found on this host. For clients, run etcdtop on a member's host".into())
-        }
-        _ => Some("run etcdtop on the other hosts to see their clients".into()),
+    if elsewhere > 0 && elsewhere == evidence.members.len() {
+        return Some("no member was found on this host. For clients, run etcdtop on a member's host".into());
     }
+    if elsewhere > 0 || evidence.has_peer_quorum() {
+        return Some("run etcdtop on the other hosts to see their clients".into());
+    }
+    if evidence.members.iter().all(|m| evidence.of(m).host.is_none()) {
+        return Some("unknown: no member responds".into());
+    }
+    None
 }

@@ -28,7 +28,12 @@ impl Container {
     fn has_endpoint_of(&self, m: &MemberView) -> bool {
         m.endpoint.as_ref().is_some_and(|endpoint| self.has_endpoint(endpoint))
             && (m.peer_urls.is_empty() || self.has_peer_url_of(m))
-            && (self.is_active() || !m.state.is_responding())
+            && self.fits_state_of(m)
+    }
+
+    /// A stopped container cannot be a member that responds.
+    fn fits_state_of(&self, m: &MemberView) -> bool {
+        self.is_active() || !m.state.is_responding()
     }
 
     /// A removed member has only the row of its endpoint.
@@ -39,10 +44,11 @@ impl Container {
 
     /// Returns whether the peer URL of the member means the same for this host and for the container.
     fn has_host_address_of(&self, m: &MemberView) -> bool {
+        if !self.has_peer_url_of(m) || !self.fits_state_of(m) {
+            return false;
+        }
         let mut urls = m.peer_urls.iter().filter_map(|url| Endpoint::parse(url.raw()).ok());
-        self.has_peer_url_of(m)
-            && (self.is_active() || !m.state.is_responding())
-            && urls.any(|url| is_own_address(url.host()) || self.has_host_network() && !url.is_loopback())
+        urls.any(|url| is_own_address(url.host()) || (self.has_host_network() && !url.is_loopback()))
     }
 
     /// Returns whether the settings alone show that both are of one cluster.
@@ -83,29 +89,41 @@ fn newest<'a>(containers: impl Iterator<Item = &'a Container>) -> Vec<&'a Contai
     sorted.unique_by(|c| c.peer_urls()).sorted_by_key(|c| c.name()).collect()
 }
 
-fn members_of<'a>(all: &'a [Container], view: &ClusterView) -> Vec<&'a Container> {
-    let mut reached = all.iter().filter(|c| view.responding().any(|m| c.has_endpoint_of(m))).collect_vec();
-    if view.responding().next().is_none() {
-        let with_port = all.iter().filter(|c| view.members.iter().any(|m| c.has_endpoint_of(m)));
-        reached = with_port.max_set_by_key(|c| c.is_active());
-        // Stopped containers can have the same published port.
-        if !reached.iter().tuple_windows().all(|(a, b)| a.is_peer_of(b)) {
-            reached.clear();
-        }
+/// Returns the containers that the endpoints of `view` lead to.
+/// If some members respond, only their endpoints count.
+fn reached_containers<'a>(all: &'a [Container], view: &ClusterView) -> Vec<&'a Container> {
+    if view.responding().next().is_some() {
+        return all.iter().filter(|c| view.responding().any(|m| c.has_endpoint_of(m))).collect();
     }
+    let with_port = all.iter().filter(|c| view.members.iter().any(|m| c.has_endpoint_of(m)));
+    let reached = with_port.max_set_by_key(|c| c.is_active());
+    // Stopped containers of different clusters can have the same published port.
+    let is_one_cluster = reached.iter().tuple_windows().all(|(a, b)| a.is_peer_of(b));
+    if is_one_cluster { reached } else { Vec::new() }
+}
+
+fn members_of<'a>(all: &'a [Container], view: &ClusterView) -> Vec<&'a Container> {
+    let reached = reached_containers(all, view);
     newest(all.iter().filter(|c| {
         reached.iter().any(|known| known.is_peer_of(c))
             || view.members.iter().any(|m| c.has_host_address_of(m))
     }))
 }
 
-/// Chooses the member that needs help first.
-/// A member that was only stopped can bring the quorum back without a loss.
+/// Chooses the member that needs help first. Each preference decides only if those before it are equal:
+/// 1. It is no leftover: an inactive container that the member list does not have.
+/// 2. It is unhealthy.
+/// 3. Its state is a problem.
+/// 4. It is in the member list.
+/// 5. It does not respond.
+/// 6. It was stopped cleanly, so it can bring the quorum back without a loss.
+/// 7. It has no process.
 fn choose(all: &[Container], view: &ClusterView) -> Option<(EtcdSetup, Option<Endpoint>)> {
     let members = members_of(all, view);
     let rows = members.iter().filter_map(|c| Some((c, c.row(view)?)));
     let (container, _) = rows.min_by_key(|(c, m)| {
         let is_left_over = !m.listed && !c.is_active() && view.members.iter().any(|m| m.listed);
+        // `false` sorts first.
         (
             is_left_over,
             m.state.is_healthy(),
@@ -139,22 +157,25 @@ pub(crate) fn yields_to_container(
     file: &EtcdSettings,
     containers: impl FnOnce(&HostFiles) -> Vec<Container>,
 ) -> bool {
+    if !unit_files(host).is_empty() {
+        return false;
+    }
     let data = file.get("data-dir").map(PathBuf::from).filter(|path| host.exists(path.join("member")));
-    let urls = file.get("initial-advertise-peer-urls");
-    unit_files(host).is_empty()
-        && containers(host).iter().any(|c| {
-            let has_data = data.is_none() || data == c.data_dir();
-            let has_client_url = file
-                .client_url()
-                .is_none_or(|url| Endpoint::parse(&url).is_ok_and(|url| c.has_endpoint(&url)));
-            match urls {
-                Some(urls) => {
-                    urls.split(',').any(|url| c.peer_urls().contains(&url.into()))
-                        && (has_data || c.is_active())
-                }
-                None => has_data && has_client_url,
-            }
-        })
+    containers(host).iter().any(|container| is_file_of(container, file, data.as_deref()))
+}
+
+/// Returns whether a settings file describes the member in `container`.
+/// `data` is the data directory of the file, if it has data.
+fn is_file_of(container: &Container, file: &EtcdSettings, data: Option<&Path>) -> bool {
+    let has_own_data = data.is_some() && data != container.data_dir().as_deref();
+    if let Some(urls) = file.get("initial-advertise-peer-urls") {
+        let has_peer_url = urls.split(',').any(|url| container.peer_urls().contains(&url.into()));
+        return has_peer_url && (container.is_active() || !has_own_data);
+    }
+    if has_own_data {
+        return false;
+    }
+    file.client_url().is_none_or(|url| Endpoint::parse(&url).is_ok_and(|url| container.has_endpoint(&url)))
 }
 
 /// Returns one member of the cluster of `view`, and the endpoint of the view that leads to it.

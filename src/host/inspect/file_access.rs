@@ -1,5 +1,11 @@
 //! Finds files that etcd cannot use, because of their owners and modes, or because its container lacks them.
 //! ACLs are not read.
+//!
+//! The repair is `chown` or `chmod`, unless other programs may depend on the path. Then the user must copy or
+//! move etcd's files. A path through a link that does not belong to root is not checked.
+//!
+//! Example: only root can read a key. For `/etc/etcd/server.key`, the repair is `chown`.
+//! For `/etc/ssl/server.key`, it is a copy.
 
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
@@ -19,6 +25,35 @@ use crate::model::text::{quoted_path, shell_quoted};
 const READ: u32 = 4;
 const WRITE: u32 = 2;
 const ENTER: u32 = 1;
+
+/// What etcd needs at a path.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Need {
+    /// It reads this file.
+    File,
+    /// It reads and writes this directory. The contents are not checked.
+    Directory,
+    /// It reads and writes this directory, and its own files in it. The parents are not checked.
+    Tree,
+}
+
+impl Need {
+    const fn access(self) -> u32 {
+        match self {
+            Self::File => READ,
+            Self::Directory | Self::Tree => READ | WRITE,
+        }
+    }
+
+    /// Returns whether other programs may depend on the owner and the mode of `path`.
+    fn may_be_shared(self, path: &Path) -> bool {
+        match self {
+            Self::File => !has_etcd_in_path(path),
+            Self::Directory => !has_etcd_in_path(path) && may_have_other_files(path),
+            Self::Tree => may_have_other_files(path),
+        }
+    }
+}
 
 struct ServiceAccount {
     name: String,
@@ -40,8 +75,14 @@ impl ServiceAccount {
     }
 
     fn can_use(&self, stat: &Metadata, access: u32) -> bool {
-        let of_group = if self.groups.contains(&stat.gid()) { 3 } else { 0 };
-        let shift = if stat.uid() == self.uid { 6 } else { of_group };
+        // The mode has three bits each for the owner, the group and the others.
+        let shift = if stat.uid() == self.uid {
+            6
+        } else if self.groups.contains(&stat.gid()) {
+            3
+        } else {
+            0
+        };
         let access = if stat.is_dir() { access | ENTER } else { access };
         (stat.mode() >> shift) & access == access
     }
@@ -52,71 +93,85 @@ impl ServiceAccount {
     }
 
     /// Returns the files that this user needs for `path` and may not use, each with its repair.
-    fn check(&self, path: &Path, access: u32, is_tree: bool) -> Vec<(PathBuf, Vec<FileRepair>)> {
+    fn check(&self, path: &Path, need: Need) -> Vec<(PathBuf, Vec<FileRepair>)> {
         // With a link of its own, the user of etcd could have root give it any file.
         if path.ancestors().any(|p| p.symlink_metadata().is_ok_and(|s| s.is_symlink() && s.uid() != 0)) {
             return Vec::new();
         }
         let path = resolve(path);
-        let (user, target) = (shell_quoted(&self.name), quoted_path(&path));
-        let closed = path.ancestors().skip(1).filter(|p| !is_tree && self.denied(p, ENTER).is_some());
-        let is_shared = if is_tree {
-            may_have_other_files(&path)
-        } else {
-            !has_etcd_in_path(&path) && (access == READ || may_have_other_files(&path))
-        };
-        let relocate = if access == READ {
-            vec![
-                FileRepair::manual(format!("copy {target} to a directory of etcd")),
-                FileRepair::manual(format!("give the copy to {user}, and put its path in the settings")),
-            ]
-        } else {
-            let files = "only etcd's files (the directory member, or the WAL files)";
-            vec![
-                FileRepair::manual(format!("move {files} from {target} to a new directory")),
-                FileRepair::manual(format!(
-                    "give that and its contents to {user}, and put its path in the settings"
-                )),
-            ]
-        };
-        if let Some(shared) = closed.clone().find(|p| !has_etcd_in_path(p)) {
-            return vec![(shared.to_owned(), relocate)];
-        }
         let mut found = Vec::new();
-        for directory in closed {
-            let command = format!("chmod a+x {}", quoted_path(directory));
-            found.push((
-                directory.to_owned(),
-                vec![FileRepair::shell("let etcd enter the directory", command)],
-            ));
+        if need != Need::Tree {
+            for parent in path.ancestors().skip(1).filter(|p| self.denied(p, ENTER).is_some()) {
+                if !has_etcd_in_path(parent) {
+                    return vec![(parent.to_owned(), self.relocation_steps(&path, need))];
+                }
+                let command = format!("chmod a+x {}", quoted_path(parent));
+                let step = FileRepair::shell("let etcd enter the directory", command);
+                found.push((parent.to_owned(), vec![step]));
+            }
         }
-        if !is_tree
-            && access != READ
+        if need == Need::Directory
             && is_absent(&path)
             && let Some(parent) = path.ancestors().find(|p| p.exists())
             && self.denied(parent, WRITE).is_some()
         {
-            let command = format!("install -d -m 700 -o {user} {target}");
+            let command = format!("install -d -m 700 -o {} {}", shell_quoted(&self.name), quoted_path(&path));
             found.push((parent.to_owned(), vec![FileRepair::shell("create the directory", command)]));
         }
-        let below =
-            entries(&path).filter(|p| is_tree && is_data_of_etcd(p)).flat_map(|p| entries(&p).chain([p]));
-        let flag = if is_tree { "-R " } else { "" };
-        for file in [path.clone()].into_iter().chain(below) {
-            let Some(stat) = self.denied(&file, access) else { continue };
+        let is_shared = need.may_be_shared(&path);
+        for file in needed_files(&path, need) {
+            let Some(stat) = self.denied(&file, need.access()) else { continue };
             if is_shared {
-                return vec![(file, relocate)];
+                return vec![(file, self.relocation_steps(&path, need))];
             }
-            let mode = if access == READ { "u+r" } else { "u+rwX" };
-            let change = if stat.uid() == self.uid {
-                format!("chmod {flag}{mode}")
-            } else {
-                format!("chown {flag}{user}:")
-            };
-            found.push((file, vec![FileRepair::shell("give etcd access", format!("{change} {target}"))]));
+            found.push((file, vec![self.access_step(&path, need, stat.uid())]));
         }
         found
     }
+
+    /// Returns the step that changes the mode or the owner of `path`. `owner` is that of the denied file.
+    fn access_step(&self, path: &Path, need: Need, owner: u32) -> FileRepair {
+        let target = quoted_path(path);
+        let flag = if need == Need::Tree { "-R " } else { "" };
+        let mode = if need == Need::File { "u+r" } else { "u+rwX" };
+        let command = if owner == self.uid {
+            format!("chmod {flag}{mode} {target}")
+        } else {
+            format!("chown {flag}{}: {target}", shell_quoted(&self.name))
+        };
+        FileRepair::shell("give etcd access", command)
+    }
+
+    /// Returns the steps that leave the owner and the mode of `path` unchanged.
+    fn relocation_steps(&self, path: &Path, need: Need) -> Vec<FileRepair> {
+        let user = shell_quoted(&self.name);
+        let target = quoted_path(path);
+        if need == Need::File {
+            return vec![
+                FileRepair::manual(format!("copy {target} to a directory of etcd")),
+                FileRepair::manual(format!("give the copy to {user}, and put its path in the settings")),
+            ];
+        }
+        let files = "only etcd's files (the directory member, or the WAL files)";
+        vec![
+            FileRepair::manual(format!("move {files} from {target} to a new directory")),
+            FileRepair::manual(format!(
+                "give that and its contents to {user}, and put its path in the settings"
+            )),
+        ]
+    }
+}
+
+/// Returns `path`, and for a tree also etcd's files in the two levels below it.
+fn needed_files(path: &Path, need: Need) -> Vec<PathBuf> {
+    let mut files = vec![path.to_owned()];
+    if need == Need::Tree {
+        for entry in entries(path).filter(|entry| is_data_of_etcd(entry)) {
+            files.extend(entries(&entry));
+            files.push(entry);
+        }
+    }
+    files
 }
 
 /// Other programs may depend on the owner and the mode of any other path.
@@ -146,16 +201,19 @@ pub(super) fn denied_file(host: &HostFiles, setup: &EtcdSetup) -> Option<DeniedF
     let passwd = host.read("/etc/passwd").ok()?;
     let account = ServiceAccount::read(host, &passwd, &unit_user(host)?)?;
     // The data directory can also have files of other programs.
-    let data = [
-        (setup.path("data-dir"), READ | WRITE, false),
-        (setup.path("data-dir").map(|path| path.join("member")), READ | WRITE, true),
-        (setup.path("wal-dir"), READ | WRITE, true),
+    let mut needs = vec![
+        (setup.path("data-dir"), Need::Directory),
+        (setup.path("data-dir").map(|path| path.join("member")), Need::Tree),
+        (setup.path("wal-dir"), Need::Tree),
     ];
-    let files = setup.settings.names().chain(["config-file"]).filter(|name| name.ends_with("-file"));
-    let needs = data.into_iter().chain(files.map(|name| (setup.path(name), READ, false)));
-    let found = needs
-        .filter_map(|(path, access, is_tree)| Some(account.check(&host.path(path?), access, is_tree)))
-        .concat();
+    for name in setup.settings.names().chain(["config-file"]).filter(|name| name.ends_with("-file")) {
+        needs.push((setup.path(name), Need::File));
+    }
+    let mut found = Vec::new();
+    for (path, need) in needs {
+        let Some(path) = path else { continue };
+        found.extend(account.check(&host.path(path), need));
+    }
     first_denied(account, &passwd, &found)
 }
 
@@ -181,7 +239,7 @@ fn denied_wal(host: &HostFiles, db: &Path, wal: &Path) -> Option<DeniedFile> {
     if account.can_use(&wal.metadata().ok()?, READ) || wal_files(wal).ok()?.is_empty() {
         return None;
     }
-    let found = account.check(wal, READ | WRITE, true);
+    let found = account.check(wal, Need::Tree);
     first_denied(account, &passwd, &found)
 }
 
@@ -240,25 +298,23 @@ mod tests {
         steps[0].command.as_ref().unwrap_or(&steps[0].text).clone()
     }
 
-    fn repair_for_stranger(path: &Path, access: u32, is_tree: bool) -> String {
+    fn repair_for_stranger(path: &Path, need: Need) -> String {
         let account = ServiceAccount { name: "etcd".into(), uid: u32::MAX, groups: Vec::new() };
-        account.check(path, access, is_tree).iter().map(|f| command_or_text(&f.1)).unique().join("; ")
+        account.check(path, need).iter().map(|f| command_or_text(&f.1)).unique().join("; ")
     }
 
     #[test]
     fn shared_directories_and_keys_keep_their_owner_and_mode() {
         let directory = tempfile::tempdir_in("/tmp").unwrap();
         let root = closed_directory(directory.path(), "ssd", "0-0.wal");
-        assert!(repair_for_stranger(&root, READ | WRITE, true).starts_with("chown -R"));
+        assert!(repair_for_stranger(&root, Need::Tree).starts_with("chown -R"));
         fs::rename(root.join("0-0.wal"), root.join("key")).unwrap();
         for mode in [0o750, 0o755] {
             fs::set_permissions(&root, Permissions::from_mode(mode)).unwrap();
-            for (name, access, is_tree, verb) in [
-                ("", READ | WRITE, true, "move"),
-                ("", READ | WRITE, false, "move"),
-                ("key", READ, false, "copy"),
-            ] {
-                let text = repair_for_stranger(&root.join(name), access, is_tree);
+            for (name, need, verb) in
+                [("", Need::Tree, "move"), ("", Need::Directory, "move"), ("key", Need::File, "copy")]
+            {
+                let text = repair_for_stranger(&root.join(name), need);
                 assert!(text.starts_with(verb) && !text.contains(';'), "{text}");
             }
         }
@@ -268,7 +324,7 @@ mod tests {
     fn snapshot_in_the_data_directory_does_not_make_it_shared() {
         let directory = tempfile::tempdir_in("/tmp").unwrap();
         let root = closed_directory(directory.path(), "etcd", "snapshot.db");
-        assert!(repair_for_stranger(&root, READ | WRITE, false).starts_with("chown etcd: "));
+        assert!(repair_for_stranger(&root, Need::Directory).starts_with("chown etcd: "));
     }
 
     #[test]
@@ -280,8 +336,8 @@ mod tests {
         if link.symlink_metadata().unwrap().uid() == 0 {
             lchown(&link, Some(1), None).unwrap();
         }
-        assert_ne!(repair_for_stranger(&root.join("key"), READ, false), "");
-        assert_eq!(repair_for_stranger(&link.join("key"), READ, false), "");
+        assert_ne!(repair_for_stranger(&root.join("key"), Need::File), "");
+        assert_eq!(repair_for_stranger(&link.join("key"), Need::File), "");
     }
 
     #[test]
@@ -290,15 +346,15 @@ mod tests {
         let directory = tempfile::tempdir_in("/tmp").unwrap();
         let root = closed_directory(directory.path(), "etcd", "0.tmp");
         let stat = root.metadata().unwrap();
-        for (other, groups, name, access, expected) in [
-            (1, vec![], "", READ | WRITE, "chown -R etcd: D"),
-            (0, vec![], "", READ | WRITE, "chmod -R u+rwX D"),
-            (1, vec![], "0.tmp", READ, "chmod a+x D; chown etcd: D/0.tmp"),
-            (1, vec![stat.gid()], "0.tmp", READ, ""),
-            (1, vec![stat.gid()], "new", READ | WRITE, "install -d -m 700 -o etcd D/new"),
+        for (other, groups, name, need, expected) in [
+            (1, vec![], "", Need::Tree, "chown -R etcd: D"),
+            (0, vec![], "", Need::Tree, "chmod -R u+rwX D"),
+            (1, vec![], "0.tmp", Need::File, "chmod a+x D; chown etcd: D/0.tmp"),
+            (1, vec![stat.gid()], "0.tmp", Need::File, ""),
+            (1, vec![stat.gid()], "new", Need::Directory, "install -d -m 700 -o etcd D/new"),
         ] {
             let account = ServiceAccount { name: "etcd".into(), uid: stat.uid() + other, groups };
-            let found = account.check(&root.join(name), access, name.is_empty());
+            let found = account.check(&root.join(name), need);
             let text = found
                 .iter()
                 .filter(|f| f.0.starts_with(&root))

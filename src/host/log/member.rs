@@ -119,6 +119,12 @@ fn adds_nothing(error: &LogError, logger: Logger, earlier: &LogError) -> bool {
     earlier.known.is_some() || (logger == Logger::Plain && panic.is_none())
 }
 
+#[derive(Debug)]
+struct JoinError {
+    last_at: Option<Timestamp>,
+    example: LogError,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct MemberSummary {
     report: LogReport,
@@ -133,8 +139,8 @@ pub(super) struct MemberSummary {
     starts_since_exit: u32,
     exited_at: Option<Timestamp>,
     stopped_at: Option<Timestamp>,
-    /// For each cause since the last start: its newest time, and an example.
-    join_errors: BTreeMap<Cause, (Option<Timestamp>, LogError)>,
+    /// The errors since the last start.
+    join_errors: BTreeMap<Cause, JoinError>,
     /// The connections that the peer port has rejected without a pause.
     rejected_calls: u32,
     first_rejected_at: Option<Timestamp>,
@@ -168,16 +174,8 @@ impl MemberSummary {
         if entry.at.is_some() && (is_of_server || self.precision.is_none() || precision == self.precision) {
             self.set_time(entry.at, precision);
         }
-        // A log without info lines, or with a gap, does not show the start after an exit.
-        if is_of_server
-            && self.starts_since_exit == 0
-            && meaning.change.is_none()
-            && self.is_old(self.exited_at)
-        {
-            self.report.exit_error = None;
-        }
-        if is_of_server && self.report.is_stopped && self.is_old(self.stopped_at) {
-            self.report.is_stopped = false;
+        if is_of_server {
+            self.forget_old_end(entry);
         }
         if let Some(change) = meaning.change {
             self.apply(change, entry);
@@ -192,25 +190,42 @@ impl MemberSummary {
         }
     }
 
-    /// Reads what systemd says about etcd.
-    /// Returns `false` for a line of another program or about another unit.
+    /// A log without info lines, or with a gap, does not show the start after an exit or a stop.
+    /// A much later line of the server proves that start.
+    fn forget_old_end(&mut self, entry: &Entry<'_>) {
+        if self.starts_since_exit == 0 && entry.meaning.change.is_none() && self.is_old(self.exited_at) {
+            self.report.exit_error = None;
+        }
+        if self.is_old(self.stopped_at) {
+            self.report.is_stopped = false;
+        }
+    }
+
+    /// Reads a line without a level. Returns `false` for a line of another program or about another unit.
     fn read_plain(&mut self, entry: &Entry<'_>) -> bool {
         let message = entry.table_message();
         // The user has asked for this stop, so the count of automatic restarts ends.
         if entry.program == "systemd" && message.strip_prefix("Stopping ").is_some_and(runs_etcd) {
             self.report.restarts = None;
         }
-        let of_unit = if runs_etcd(message) { message.split_once(".service: ") } else { None };
-        let Some((_, text)) = of_unit.filter(|(unit, _)| !unit.contains(' ')) else {
-            let is_start = matches!(entry.meaning.change, Some(Change::Start(_)));
-            if is_start {
-                self.has_levels = false;
-            }
-            if entry.program == "etcd" && !self.has_levels {
-                message.clone_into(&mut self.last_plain_line);
-            }
-            return entry.program != "systemd" && (!self.has_levels || entry.meaning.ends_etcd);
-        };
+        if let Some((unit, text)) = message.split_once(".service: ")
+            && runs_etcd(message)
+            && !unit.contains(' ')
+        {
+            self.read_unit_state(text);
+            return true;
+        }
+        if matches!(entry.meaning.change, Some(Change::Start(_))) {
+            self.has_levels = false;
+        }
+        if entry.program == "etcd" && !self.has_levels {
+            message.clone_into(&mut self.last_plain_line);
+        }
+        entry.program != "systemd" && (!self.has_levels || entry.meaning.ends_etcd)
+    }
+
+    /// Reads what systemd says after `etcd.service: `.
+    fn read_unit_state(&mut self, text: &str) {
         if let Some(count) = text.strip_prefix("Scheduled restart job, restart counter is at ") {
             self.report.restarts = count.trim_end_matches('.').parse().ok();
         }
@@ -222,7 +237,6 @@ impl MemberSummary {
                 self.fail(LogError { known, quote: quote(&line, "") }, Logger::Plain);
             }
         }
-        true
     }
 
     fn set_time(&mut self, at: Option<Timestamp>, precision: Option<Precision>) {
@@ -251,7 +265,7 @@ impl MemberSummary {
             self.count_rejected_call();
             if self.has_persistent_caller() && self.waits_for_leader() {
                 meaning = of_peer;
-            } else if self.join_errors.get(&cause).is_some_and(|(at, _)| !self.is_old(*at)) {
+            } else if self.recent_join_error(cause).is_some() {
                 self.groups.add(line, values, of_peer, self.now);
                 return;
             }
@@ -260,19 +274,29 @@ impl MemberSummary {
             None if line.level == LogLevel::Info || line.message.is_empty() => return,
             Some((_, CauseKind::Noise)) => return,
             Some((cause, CauseKind::Join)) if line.logger != Logger::Client => {
-                if self.join_errors.get(&cause).is_some_and(|(at, _)| self.is_old(*at)) {
-                    self.join_errors.remove(&cause);
-                }
-                let (at, _) = self.join_errors.entry(cause).or_insert_with(|| {
-                    let quote =
-                        if values.error.is_empty() { quote(line, "") } else { safe_text(&values.error) };
-                    (None, LogError { known: Some(cause), quote })
-                });
-                *at = self.now;
+                self.note_join_error(cause, entry);
             }
             _ => {}
         }
         self.groups.add(line, values, meaning, self.now);
+    }
+
+    /// Keeps the first line of a series as the example, and the time of the newest line.
+    fn note_join_error(&mut self, cause: Cause, entry: &Entry<'_>) {
+        if self.join_errors.get(&cause).is_some_and(|known| self.is_old(known.last_at)) {
+            self.join_errors.remove(&cause);
+        }
+        let known = self.join_errors.entry(cause).or_insert_with(|| {
+            let error = &entry.values.error;
+            let quote = if error.is_empty() { quote(entry.line, "") } else { safe_text(error) };
+            JoinError { last_at: None, example: LogError { known: Some(cause), quote } }
+        });
+        known.last_at = self.now;
+    }
+
+    fn recent_join_error(&self, cause: Cause) -> Option<&LogError> {
+        let known = self.join_errors.get(&cause)?;
+        if self.is_old(known.last_at) { None } else { Some(&known.example) }
     }
 
     fn count_rejected_call(&mut self) {
@@ -304,7 +328,10 @@ impl MemberSummary {
         let line = entry.line;
         match change {
             Change::Start(stage) => {
-                if self.stage.replace(stage).is_none_or(|before| before >= stage) {
+                // A later stage belongs to the same start.
+                let is_new_start = self.stage.is_none_or(|before| before >= stage);
+                self.stage = Some(stage);
+                if is_new_start {
                     self.record(LogEvent::Started);
                 }
                 let version =
@@ -414,16 +441,18 @@ impl MemberSummary {
     }
 
     fn join_error(&self) -> Option<&LogError> {
-        let mut recent = self.join_errors.iter().filter(|(_, (at, _))| !self.is_old(*at));
-        // A member with a leader is in the right cluster.
-        let has_leader = self.report.has_leader == Some(true);
-        let (cause, (_, error)) =
-            recent.find(|(cause, _)| !has_leader || **cause != Cause::ClusterIdMismatch)?;
-        // etcd resolves the names in the certificate of a peer, so without DNS it rejects a good one.
-        let needs_lookup = *cause == Cause::PeerCertificateAddress && error.quote.raw().contains("(lookup ");
-        match self.join_errors.get(&Cause::PeerNameUnknown) {
-            Some((at, lookup)) if needs_lookup && !self.is_old(*at) => Some(lookup),
-            _ => Some(error),
+        for &cause in self.join_errors.keys() {
+            let Some(error) = self.recent_join_error(cause) else { continue };
+            // A member with a leader is in the right cluster.
+            if cause == Cause::ClusterIdMismatch && self.report.has_leader == Some(true) {
+                continue;
+            }
+            // etcd resolves the names in the certificate of a peer, so without DNS it rejects a good one.
+            if cause == Cause::PeerCertificateAddress && error.quote.raw().contains("(lookup ") {
+                return Some(self.recent_join_error(Cause::PeerNameUnknown).unwrap_or(error));
+            }
+            return Some(error);
         }
+        None
     }
 }
