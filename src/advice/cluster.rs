@@ -1,5 +1,7 @@
 //! Next steps that depend on the state of the cluster, and on the host where etcdtop runs.
 
+use std::path::PathBuf;
+
 use itertools::Itertools;
 
 use super::next_step::NextStep;
@@ -18,24 +20,27 @@ impl MemberView {
 impl ClusterEvidence {
     /// Returns the installation of the cluster, without the names of one member.
     pub fn installation(&self) -> Installation {
-        let pods = self.connection.pods.iter().flat_map(|cluster| &cluster.pods);
-        let mut of_pods = pods.map(|pod| &pod.installation);
-        // A selector can match the pods of several StatefulSets.
-        let shared =
-            of_pods.next().filter(|first| of_pods.all(|other| other.stateful_set == first.stateful_set));
-        // The servers of k3s or RKE2 usually have the same `data-dir`.
         let local = self.local_etcd.as_ref().map(|etcd| &etcd.installation);
-        let data_dir =
-            local.and_then(|own| own.data_dir.clone().filter(|path| own.kind.is_own_data_dir(path)));
+        let base = match self.installation_of_all_pods() {
+            Some(of_pods) => of_pods.clone(),
+            None => Installation { data_dir: local.and_then(shared_data_dir), ..Installation::default() },
+        };
         Installation {
-            kind: self
-                .local_etcd
-                .as_ref()
-                .map_or(self.connection.installation, |etcd| etcd.installation.kind),
+            kind: local.map_or(self.connection.installation, |local| local.kind),
             unit: local.and_then(Installation::shared_unit),
             kubectl: self.connection.pods.as_ref().map(|pods| pods.context.kubectl("").trim_end().to_owned()),
-            ..shared.cloned().unwrap_or_else(|| Installation { data_dir, ..Installation::default() })
+            ..base
         }
+    }
+
+    /// Returns the installation of the first pod, unless the selector matches pods of several `StatefulSet`s.
+    fn installation_of_all_pods(&self) -> Option<&Installation> {
+        let pods = &self.connection.pods.as_ref()?.pods;
+        let first = &pods.first()?.installation;
+        if pods.iter().any(|pod| pod.installation.stateful_set != first.stateful_set) {
+            return None;
+        }
+        Some(first)
     }
 
     /// Returns the installation of a member. All members of a cluster are assumed to be of one kind.
@@ -156,6 +161,10 @@ impl ClusterEvidence {
     /// largest one too.
     pub(crate) fn advise_larger_quota(&self, size: Bytes) -> Option<NextStep> {
         let largest = self.responding().filter_map(|m| m.quota().bytes()).max()?;
+        let has_room = size.share_of(largest) < 0.8;
+        if !has_room {
+            return None;
+        }
         let smaller = self.responding().filter(|m| m.quota().bytes().is_some_and(|quota| quota < largest));
         let names = Part::members(smaller);
         let advice = sentence!(
@@ -163,7 +172,7 @@ impl ClusterEvidence {
             self.quota_flag_or("the quota"),
             &names
         );
-        (size.share_of(largest) < 0.8).then(|| self.quota_advice(advice))
+        Some(self.quota_advice(advice))
     }
 
     /// Returns the next step for endpoints of several clusters.
@@ -187,6 +196,12 @@ impl ClusterEvidence {
     pub(crate) fn process_scope(&self) -> String {
         self.installation().row().embedded_in.map(|name| format!(" (all of {name})")).unwrap_or_default()
     }
+}
+
+/// Returns the local data directory if other hosts probably use it too.
+/// The servers of k3s or RKE2 usually have the same `data-dir`.
+fn shared_data_dir(local: &Installation) -> Option<PathBuf> {
+    local.data_dir.clone().filter(|path| local.kind.is_own_data_dir(path))
 }
 
 fn peer_host(m: &MemberView) -> Option<String> {

@@ -13,6 +13,7 @@ use crate::model::units::{age, thousands, time_between};
 /// A longer place gets a line of its own.
 const TEXT_WIDTH: usize = 59;
 const MIN_PLACE_WIDTH: usize = 16;
+const MIN_REVISION_WIDTH: usize = 9;
 
 /// A copy of the data, or a place that may have one. Safe to print.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -59,36 +60,79 @@ fn file_state(copy: &DataCopy) -> String {
     if copy.is_verified { "valid".into() } else { "not verified".into() }
 }
 
+/// The widths of the columns, which depend on the rows that are shown.
+struct Columns {
+    place_width: usize,
+    revision_width: usize,
+    details: DetailColumns,
+}
+
+/// The columns between the revision and the state.
+enum DetailColumns {
+    KeysAndAge { keys_width: usize },
+    Keys,
+    Age,
+}
+
+impl DetailColumns {
+    fn new(rows: &[&CopyRow]) -> Self {
+        let Some(most_keys) = rows.iter().filter_map(|row| row.keys).max() else { return Self::Age };
+        if rows.iter().all(|row| row.age_seconds.is_none()) {
+            return Self::Keys;
+        }
+        Self::KeysAndAge { keys_width: thousands(most_keys).len().max("KEYS".len()) }
+    }
+
+    fn format(&self, keys: &str, age: &str) -> String {
+        match *self {
+            Self::KeysAndAge { keys_width } => format!("{keys:>keys_width$}  {age:6}"),
+            Self::Keys => format!("{keys:>9}"),
+            Self::Age => format!("{age:6}"),
+        }
+    }
+}
+
+impl Columns {
+    fn new(rows: &[&CopyRow]) -> Self {
+        let details = DetailColumns::new(rows);
+        let details_width = details.format("KEYS", "AGE").len();
+        let state_width = rows.iter().map(|row| row.state.len()).max().unwrap_or(0);
+        let max_place_width = TEXT_WIDTH.saturating_sub(details_width + state_width).max(MIN_PLACE_WIDTH);
+        let mut place_width = "COPY".len();
+        let mut revision_width = MIN_REVISION_WIDTH;
+        for row in rows {
+            if row.place.len() <= max_place_width {
+                place_width = place_width.max(row.place.len());
+            }
+            if let Some(revision) = row.revision {
+                revision_width = revision_width.max(format_revision(revision).len());
+            }
+        }
+        Self { place_width, revision_width, details }
+    }
+}
+
 /// Returns the lines of the table, or none without rows.
 pub fn format_copies(rows: &[CopyRow], shows_all: bool) -> Vec<String> {
     if rows.is_empty() {
         return Vec::new();
     }
     let (shown, folded): (Vec<_>, Vec<_>) = rows.iter().partition(|row| shows_all || !row.is_folded);
-    let keys_width = shown.iter().filter_map(|row| Some(thousands(row.keys?).len().max(4))).max();
-    let has_ages = keys_width.is_none() || shown.iter().any(|row| row.age_seconds.is_some());
-    let details = |keys: &str, age: &str| match keys_width {
-        Some(width) if has_ages => format!("{keys:>width$}  {age:6}"),
-        Some(_) => format!("{keys:>9}"),
-        None => format!("{age:6}"),
-    };
-    let titles = details("KEYS", "AGE");
-    let state_width = shown.iter().map(|row| row.state.len()).max().unwrap_or(0);
-    let max_width = TEXT_WIDTH.saturating_sub(titles.len() + state_width).max(MIN_PLACE_WIDTH);
-    let width =
-        shown.iter().map(|row| row.place.len()).filter(|width| *width <= max_width).fold(4, usize::max);
-    let revision_width =
-        shown.iter().filter_map(|row| Some(format_revision(row.revision?).len())).fold(9, usize::max);
-    let mut lines = vec![format!("{:width$}  {:>revision_width$}  {titles}  STATE", "COPY", "REVISION")];
+    let Columns { place_width, revision_width, details } = Columns::new(&shown);
+    let titles = details.format("KEYS", "AGE");
+    let mut lines =
+        vec![format!("{:place_width$}  {:>revision_width$}  {titles}  STATE", "COPY", "REVISION")];
     for row in shown {
         let mut place = row.place.as_str();
-        if place.len() > width {
-            lines.push(std::mem::take(&mut place).into());
+        if place.len() > place_width {
+            lines.push(place.to_owned());
+            place = "";
         }
         let revision = row.revision.map_or("?".into(), format_revision);
+        let keys = row.keys.map_or("?".into(), thousands);
         let age = row.age_seconds.map(std::time::Duration::from_secs).map(age).unwrap_or_default();
-        let details = details(&row.keys.map_or("?".into(), thousands), &age);
-        lines.push(format!("{place:width$}  {revision:>revision_width$}  {details}  {}", row.state));
+        let cells = details.format(&keys, &age);
+        lines.push(format!("{place:place_width$}  {revision:>revision_width$}  {cells}  {}", row.state));
     }
     if !folded.is_empty() {
         lines.push(format!("and {} more: use --explain", folded.len()));

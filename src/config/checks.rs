@@ -8,8 +8,11 @@ use super::origin::{Origin, Sourced};
 use super::settings::{Secret, Settings};
 use crate::model::endpoint::Transport;
 
-/// Splits `--user name:password` as etcdctl does.
-/// A separate `--password` wins over it, and over the password file.
+/// Returns the password from the first of these sources:
+///
+/// 1. The separate password, unless the password file is from a stronger layer.
+/// 2. The text after the colon in `--user name:password`, unless the password file is from a stronger layer.
+/// 3. The password file.
 pub(super) fn choose_password(
     user: Option<&mut Sourced<String>>,
     password: Option<Sourced<Secret>>,
@@ -17,27 +20,33 @@ pub(super) fn choose_password(
 ) -> Result<Option<Sourced<Secret>>, ConfigError> {
     // As in etcdctl, a password without a user has no effect.
     let Some(user) = user else { return Ok(password) };
-    // With a separate password the whole text is the name, colons included.
-    // A password file from a stronger layer wins.
+    // A stronger layer has a lower rank.
     let file_rank = password_file.map_or(u8::MAX, |file| file.origin.rank());
+    // With a separate password the whole text is the name, colons included.
     if password.as_ref().is_some_and(|password| password.origin.rank() <= file_rank) {
         return Ok(password);
     }
-    let inline_first = user.origin.rank() <= file_rank;
-    // The config file holds no passwords, so a colon there is a part of the name.
-    if let Some((name, inline)) = user.value.split_once(':')
-        && (inline_first || !user.origin.is_config_file())
-    {
-        let password =
-            Sourced { value: Secret::from_setting(inline, &user.origin), origin: user.origin.clone() };
-        user.value.truncate(name.len());
-        if inline_first {
-            return Ok(Some(password));
+    let is_file_stronger = file_rank < user.origin.rank();
+    if is_file_stronger {
+        // The config file holds no passwords, so a colon there is a part of the name.
+        if !user.origin.is_config_file() {
+            take_inline_password(user);
         }
+    } else if let Some(inline) = take_inline_password(user) {
+        return Ok(Some(inline));
     }
     let Some(file) = password_file else { return Ok(None) };
     let value = Secret::read(&file.value).map_err(|e| ConfigError::file("password_file", file, e))?;
     Ok(Some(Sourced { value, origin: file.origin.clone() }))
+}
+
+/// Splits `name:password` as etcdctl does. Only the name stays in `user`.
+fn take_inline_password(user: &mut Sourced<String>) -> Option<Sourced<Secret>> {
+    let (name, inline) = user.value.split_once(':')?;
+    let name_length = name.len();
+    let password = Sourced { value: Secret::from_setting(inline, &user.origin), origin: user.origin.clone() };
+    user.value.truncate(name_length);
+    Some(password)
 }
 
 pub(super) fn check_transport(settings: &Settings) -> Result<(), ConfigError> {

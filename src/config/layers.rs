@@ -182,26 +182,50 @@ impl<'a> Layers<'a> {
     }
 
     fn contradicts(&self, setting: &'static str, variable: &Sourced<String>) -> bool {
-        let lacks_password = self.inputs.flags.contains_key("user")
-            || self.find_in_file("user").is_some_and(|user| !user.value.contains(':'))
-                && self.find_in_file("password_file").is_none();
-        match (setting, self.find_in_file(setting)) {
-            ("endpoints", own) => own.is_none_or(|own| !is_among(&variable.value, &own.value)),
-            ("insecure_skip_tls_verify", None) => parse_switch(&variable.value) != Ok(false),
-            // `ETCDCTL_PASSWORD` belongs to the cluster of `ETCDCTL_ENDPOINTS`.
-            ("password" | "password_file", _) if lacks_password => variable.origin.rank() > 1,
-            (_, own) => own.is_none_or(|own| own.value != variable.value),
+        // The environment can add a missing password, but only with an `ETCDTOP_` variable.
+        // `ETCDCTL_PASSWORD` belongs to the cluster of `ETCDCTL_ENDPOINTS`.
+        if matches!(setting, "password" | "password_file") && self.lacks_password() {
+            return variable.origin.rank() > 1;
         }
+        let Some(own) = self.find_in_file(setting) else {
+            let is_default =
+                setting == "insecure_skip_tls_verify" && parse_switch(&variable.value) == Ok(false);
+            return !is_default;
+        };
+        if setting == "endpoints" {
+            return !is_among(&variable.value, &own.value);
+        }
+        own.value != variable.value
+    }
+
+    /// Returns whether a flag names the user, or the config file has a user without a password.
+    fn lacks_password(&self) -> bool {
+        if self.inputs.flags.contains_key("user") {
+            return true;
+        }
+        let Some(user) = self.find_in_file("user") else { return false };
+        !user.value.contains(':') && self.find_in_file("password_file").is_none()
     }
 
     /// Returns whether the credentials at the top of the file may be used with endpoints that no context was
     /// chosen for. If the file has contexts, the credentials belong to their clusters.
     fn may_share_credentials(&self, endpoints: &str) -> bool {
-        let contexts = self.file.iter().flat_map(|file| &file.contexts);
-        let mut own = contexts.map(|(_, values)| values.get("endpoints")).peekable();
-        own.peek().is_none() || own.flatten().any(|own| is_among(endpoints, &own.value))
+        let Some(file) = self.file else { return true };
+        if file.contexts.is_empty() {
+            return true;
+        }
+        let mut of_contexts = file.contexts.values().filter_map(|values| values.get("endpoints"));
+        of_contexts.any(|own| is_among(endpoints, &own.value))
     }
 
+    fn has_credentials_in_file(&self) -> bool {
+        SETTINGS
+            .iter()
+            .filter(|s| s.is_of_cluster && !CLUSTER_SELECTORS.contains(&s.name) && s.name != "installation")
+            .any(|s| self.find_in_file(s.name).is_some())
+    }
+
+    /// Compares the cluster of the flags and variables with that of the config file, and sets `target`.
     /// Returns a warning if the credentials of the config file do not belong to the chosen cluster.
     pub(super) fn choose_target(&mut self) -> Result<Option<String>, ConfigError> {
         let context = self.context.as_ref().map(|name| format!("context {}", printable(&name.value)));
@@ -215,7 +239,7 @@ impl<'a> Layers<'a> {
             let setting = Setting::named(name)?;
             self.find_flag(name).or_else(|| self.find_variables(setting).next())
         });
-        let Some((kind, Sourced { value: text, origin })) = given else {
+        let Some(given) = given else {
             return match context {
                 // Otherwise etcdtop would use the etcd of this host instead of that cluster.
                 Some(context) if own.is_none() => Err(ConfigError::Invalid(format!(
@@ -224,25 +248,22 @@ impl<'a> Layers<'a> {
                 _ => Ok(None),
             };
         };
-        let is_own = own.as_ref().is_some_and(|(own_kind, own)| {
-            kind == *own_kind && (text == own.value || kind == "endpoints" && is_among(&text, &own.value))
-        });
+        let is_own = own.as_ref().is_some_and(|own| own.includes(&given));
         let file_names_no_cluster = own.is_none() && context.is_none();
-        if is_own || (file_names_no_cluster && self.may_share_credentials(&text)) {
+        if is_own || (file_names_no_cluster && self.may_share_credentials(&given.text.value)) {
             return Ok(None);
         }
         if matches!(self.context, Some(Sourced { origin: Origin::Flag(_), .. })) {
             self.target = ContextMatch::Tunnel;
             return Ok(None);
         }
-        let mut credentials = SETTINGS
-            .iter()
-            .filter(|s| s.is_of_cluster && !CLUSTER_SELECTORS.contains(&s.name) && s.name != "installation");
-        let has_credentials = credentials.any(|s| self.find_in_file(s.name).is_some());
+        // First, because `ContextMatch::Other` hides these credentials.
+        let has_credentials = self.has_credentials_in_file();
         self.target = ContextMatch::Other;
         if !has_credentials {
             return Ok(None);
         }
+        let origin = &given.text.origin;
         let owner = context.as_deref().unwrap_or("the config file");
         let tunnel = match context {
             Some(_) => "; for a tunnel to that cluster, use --context and --endpoints together",
@@ -255,11 +276,30 @@ impl<'a> Layers<'a> {
     }
 }
 
-fn strongest(
-    find: impl Fn(&'static str) -> Option<Sourced<String>>,
-) -> Option<(&'static str, Sourced<String>)> {
-    let found = CLUSTER_SELECTORS.into_iter().filter_map(|name| Some((name, find(name)?)));
-    found.min_by_key(|(_, text)| text.origin.rank())
+/// One of [`CLUSTER_SELECTORS`], with its value.
+struct ClusterSelector {
+    setting: &'static str,
+    text: Sourced<String>,
+}
+
+impl ClusterSelector {
+    /// Returns whether `other` has the same value, or only endpoints of this list.
+    fn includes(&self, other: &Self) -> bool {
+        if self.setting != other.setting {
+            return false;
+        }
+        if self.text.value == other.text.value {
+            return true;
+        }
+        self.setting == "endpoints" && is_among(&other.text.value, &self.text.value)
+    }
+}
+
+fn strongest(find: impl Fn(&'static str) -> Option<Sourced<String>>) -> Option<ClusterSelector> {
+    let found = CLUSTER_SELECTORS
+        .into_iter()
+        .filter_map(|setting| Some(ClusterSelector { setting, text: find(setting)? }));
+    found.min_by_key(|selector| selector.text.origin.rank())
 }
 
 /// Returns whether `own` contains every endpoint of the list. One endpoint is enough to reach a cluster.

@@ -1,4 +1,10 @@
 //! The same cron line runs on every host of a cluster, so a job often finds the lock of another one.
+//!
+//! A routine job waits while the holder of the lock shows signs of life, and gives up after 30 s without one.
+//! It is skipped if the holder does all of its work.
+//!
+//! Example: `defrag --yes` starts on three hosts. One job gets the lock, and defragments all members.
+//! The other two see that it renews the lock, and are skipped.
 
 use std::time::Duration;
 
@@ -23,6 +29,28 @@ use crate::poll::PollHandle;
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 const INTERVAL: Duration = Duration::from_millis(250);
 
+/// What one poll shows of the other operation.
+struct Observation {
+    operation: OtherOperation,
+    /// The time until the cluster lock expires.
+    seconds_left: Option<i64>,
+}
+
+impl Observation {
+    /// A killed process leaves the cluster lock, but neither changes nor renews it.
+    fn shows_life(&self, previous: Option<&Self>) -> bool {
+        if !self.operation.has_lock {
+            return true;
+        }
+        let Some(previous) = previous else { return false };
+        let is_renewed = match (previous.seconds_left, self.seconds_left) {
+            (Some(before), Some(now)) => now > before,
+            _ => false,
+        };
+        is_renewed || previous.operation != self.operation
+    }
+}
+
 /// Only a routine job waits. A user at the prompt gets the refusal at once.
 pub(super) fn can_wait(command: &PlanCommand<'_>, request: &PlanRequest) -> bool {
     let is_confirmed = command.args.yes || command.args.confirm.is_some();
@@ -36,11 +64,11 @@ pub(super) fn can_wait(command: &PlanCommand<'_>, request: &PlanRequest) -> bool
 pub(super) async fn wait(plan: &Plan, poll: &PollHandle) -> Result<bool, NotStarted> {
     stderr_line!("etcdtop: waiting: another operation is running");
     let mut deadline = Instant::now() + SILENCE_TIMEOUT;
-    let mut previous: Option<(OtherOperation, Option<i64>)> = None;
+    let mut previous: Option<Observation> = None;
     while Instant::now() < deadline {
         sleep(INTERVAL).await;
-        let other = previous.as_ref().map(|(other, _)| &other.announcement);
-        if may_be_defragmenting(&poll.view(), other) {
+        let announcement = previous.as_ref().map(|previous| &previous.operation.announcement);
+        if may_be_defragmenting(&poll.view(), announcement) {
             deadline = Instant::now() + SILENCE_TIMEOUT;
         }
         let journal = read_history(plan.cluster).await;
@@ -54,12 +82,10 @@ pub(super) async fn wait(plan: &Plan, poll: &PollHandle) -> Result<bool, NotStar
         if previous.is_none() {
             stderr_line!("etcdtop: that operation is {}, by {}", other.title, other.by);
         }
-        // A killed process leaves the cluster lock, but neither changes nor renews it.
         let seconds_left = read_seconds_left(poll).await;
-        let is_alive = !other.has_lock
-            || previous.is_some_and(|(old, old_seconds)| {
-                old != other || old_seconds.is_some() && old_seconds < seconds_left
-            });
+        let current = Observation { operation: other, seconds_left };
+        let is_alive = current.shows_life(previous.as_ref());
+        let other = &current.operation;
         // Without the cluster lock, the operation can be for another cluster with the same id.
         if is_alive && other.has_lock && covers(&other.announcement, plan) {
             let reason = format!("{} is already running, by {}", other.title, other.by);
@@ -69,7 +95,7 @@ pub(super) async fn wait(plan: &Plan, poll: &PollHandle) -> Result<bool, NotStar
         if is_alive && !other.announcement.is_member_operation {
             deadline = Instant::now() + SILENCE_TIMEOUT;
         }
-        previous = Some((other, seconds_left));
+        previous = Some(current);
     }
     Ok(false)
 }
@@ -88,10 +114,11 @@ async fn read_seconds_left(poll: &PollHandle) -> Option<i64> {
     connection.lock_seconds_left().await.ok()?
 }
 
+/// Returns whether the other operation does everything that `plan` would do.
 /// On k0s, and with `--cluster=false`, the job of each host has its own member.
 fn covers(other: &Announcement, plan: &Plan) -> bool {
     let PlanRequest::Defragment(options) = &plan.request else { return false };
-    let does_more = plan.has_step(StepKind::Disarm) || options.compact.is_some() && !other.has_compaction;
+    let does_more = plan.has_step(StepKind::Disarm) || (options.compact.is_some() && !other.has_compaction);
     if does_more || other.defragmentations.is_empty() {
         return false;
     }

@@ -58,6 +58,13 @@ pub(super) struct ConfirmedRun {
     history: OperationHistory,
 }
 
+/// A plan, and what was read to make it.
+struct Planned {
+    plan: Plan,
+    history: OperationHistory,
+    old_snapshots: OldSnapshots,
+}
+
 /// Plans a run and asks for confirmation. `run` gets the cluster and the plan, also if the plan is refused.
 pub(super) async fn confirm_plan(
     settings: &Settings,
@@ -72,7 +79,8 @@ pub(super) async fn confirm_plan(
     let mut request = request(&view)?;
     let planning = Activity::new("making the plan");
     dispatch::observe(&mut request, &dialer, &poller.handle()).await?;
-    let (plan, history, old_snapshots) = plan_when_steady(settings, command, &poller, &request).await?;
+    let Planned { plan, history, old_snapshots } =
+        plan_when_steady(settings, command, &poller, &request).await?;
     run.old_snapshots = old_snapshots;
     run.change = describe_change(&view);
     // At the prompt, the user reads the warning of the plan.
@@ -83,14 +91,10 @@ pub(super) async fn confirm_plan(
         return Err(PlanError::Impossible(change.clone()).into());
     }
     drop(planning);
-    // A member operation needs no warning if this command resumes it, or if nothing is left of it.
-    let is_settled = history.resumable_operation().is_some_and(|open| {
-        open.request.as_ref().is_some_and(PlanRequest::is_member_operation)
-            && !open.is_record_missing
-            && history.remaining_request(open, &view).ok().is_none_or(|rest| rest == request)
-    });
     let resume_key = keymap(settings).unwrap_or_default().first(ActionId::Resume);
-    if !is_settled && let Some(warning) = interruption_warning(&history, &resume_key) {
+    if !is_interruption_settled(&history, &view, &request)
+        && let Some(warning) = interruption_warning(&history, &resume_key)
+    {
         print_note(&plan, sentence!("etcdtop: warning: {}", warning));
     }
     print_plan_jsonl(output_format(settings), &plan);
@@ -150,6 +154,21 @@ pub(super) async fn take_locks(run: ConfirmedRun) -> Result<(PreparedOperation, 
     Ok((prepared, poll))
 }
 
+/// An interrupted member operation needs no warning if `request` resumes it, or if nothing is left of it.
+fn is_interruption_settled(
+    history: &OperationHistory,
+    evidence: &ClusterEvidence,
+    request: &PlanRequest,
+) -> bool {
+    let Some(open) = history.resumable_operation() else { return false };
+    let is_member_operation = open.request.as_ref().is_some_and(PlanRequest::is_member_operation);
+    if !is_member_operation || open.is_record_missing {
+        return false;
+    }
+    let Ok(remaining) = history.remaining_request(open, evidence) else { return true };
+    remaining == *request
+}
+
 /// Returns the warning about an operation that was interrupted and can be resumed.
 fn interruption_warning(history: &OperationHistory, resume_key: &str) -> Option<String> {
     if history.lock_holder.is_some() {
@@ -171,26 +190,29 @@ fn interruption_warning(history: &OperationHistory, resume_key: &str) -> Option<
     Some(format!("{} was interrupted {}{place} {next}", open.title, open.describe_position()))
 }
 
-/// Plans, and plans again for up to [`STEADY_TIMEOUT`] if the plan is blocked while a member or the leader is
-/// missing.
+/// Makes the plan. If it is refused, plans again in three cases, which are checked in this order:
+///
+/// 1. Another operation has the lock: a routine job waits for it.
+/// 2. The lag of a voter is unknown: etcdtop waits for up to [`LAG_POLLS`] polls.
+/// 3. A member or the leader is missing: etcdtop waits for up to [`STEADY_TIMEOUT`]. A dry run does not.
 async fn plan_when_steady(
     settings: &Settings,
     command: &PlanCommand<'_>,
     poll: &ClusterPoller,
     request: &PlanRequest,
-) -> Result<(Plan, OperationHistory, OldSnapshots), NotStarted> {
+) -> Result<Planned, NotStarted> {
     let mut views = poll.views();
     let lister = SnapshotLister::new(poll.handle());
     let mut until = Instant::now() + if command.args.run.dry_run { Duration::ZERO } else { STEADY_TIMEOUT };
     let mut reported = Sentence::default();
-    let mut extra_polls = 0..LAG_POLLS;
+    let mut lag_polls = 0;
     let mut can_wait_for_job = other_job::can_wait(command, request);
     loop {
         let mut view = Arc::clone(&views.borrow_and_update());
         view = add_host_evidence(&poll.handle(), view, request).await;
         let made = plan(settings, command, &view, &poll.handle(), &lister, request).await;
         if can_wait_for_job
-            && let Ok((plan, ..)) = &made
+            && let Ok(Planned { plan, .. }) = &made
             && plan.is_locked_out
         {
             can_wait_for_job = other_job::wait(plan, &poll.handle()).await?;
@@ -198,18 +220,27 @@ async fn plan_when_steady(
             continue;
         }
         let is_refused = match &made {
-            Ok((plan, ..)) => plan.blocking_checks().next().is_some(),
+            Ok(Planned { plan, .. }) => plan.blocking_checks().next().is_some(),
             Err(error) => matches!(error, PlanError::Impossible(_)),
         };
-        if is_refused && awaits_lag(&view) && extra_polls.next().is_some() && views.changed().await.is_ok() {
-            continue;
+        if !is_refused {
+            return Ok(made?);
+        }
+        if awaits_lag(&view) && lag_polls < LAG_POLLS {
+            lag_polls += 1;
+            if views.changed().await.is_ok() {
+                continue;
+            }
         }
         let Condition::NotYet(Refusal { reason, .. }) = conditions::is_steady(&view) else {
             return Ok(made?);
         };
         // `timeout_at` returns a view that is already there, also after the deadline.
-        let can_wait = is_refused && Instant::now() < until;
-        if !can_wait || !matches!(timeout_at(until, views.changed()).await, Ok(Ok(()))) {
+        if Instant::now() >= until {
+            return Ok(made?);
+        }
+        let has_new_view = matches!(timeout_at(until, views.changed()).await, Ok(Ok(())));
+        if !has_new_view {
             return Ok(made?);
         }
         if !reported.is_same_statement(&reason) {
@@ -272,7 +303,7 @@ async fn plan(
     poll: &PollHandle,
     lister: &SnapshotLister,
     request: &PlanRequest,
-) -> Result<(Plan, OperationHistory, OldSnapshots), PlanError> {
+) -> Result<Planned, PlanError> {
     let journal = async {
         let Some(cluster) = evidence.cluster_id else { return OperationHistory::default() };
         let mut history = read_history(cluster).await;
@@ -327,7 +358,7 @@ async fn plan(
     };
     let input = input.with_history(&history, &snapshots).with_running_operations(&history, &lock, None);
     let plan = planner::plan(request, &input)?;
-    Ok((plan, history, old_snapshots))
+    Ok(Planned { plan, history, old_snapshots })
 }
 
 #[cfg(test)]

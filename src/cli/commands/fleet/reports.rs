@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use color_eyre::Result;
 use color_eyre::eyre::eyre;
+use color_eyre::{Report, Result};
 use futures_util::stream::{self, StreamExt};
 use jiff::Timestamp;
 use serde::Serialize;
@@ -157,7 +157,7 @@ fn diagnosis_report(diagnosis: DiagnosisReport<'_>) -> Result<ContextReport> {
     let reason = worst.map_or_else(|| diagnosis.verdict.reason.clone(), Finding::line);
     let exit = diagnosis.exit();
     let json = to_raw_value(&diagnosis.json())?;
-    let view = Some(diagnosis.view).filter(|view| !view.is_from_prometheus);
+    let view = if diagnosis.view.is_from_prometheus { None } else { Some(diagnosis.view) };
     Ok(ContextReport { exit, verdict: Verdict { reason, ..diagnosis.verdict }, cells, json, view })
 }
 
@@ -170,15 +170,9 @@ fn prometheus_results<'a>(
     format: &'a ReportFormat,
     keys: &Keymap,
 ) -> Vec<ContextResult<'a>> {
-    let result = |name: Option<String>, selector, scraped_at, report| ContextResult {
-        context: name.clone().unwrap_or_else(|| "Prometheus".into()),
-        prometheus: Some(PrometheusJson { url: settings.address(), name, selector, scraped_at }),
-        report,
-        format,
-    };
     let fleet = match fleet {
         Ok(fleet) => fleet,
-        Err(error) => return vec![result(None, None, None, Err(error.into()))],
+        Err(error) => return vec![prometheus_failure(error.into(), settings, format)],
     };
     if let Some(notice) = &fleet.notice {
         stderr_line!("etcdtop: {notice}");
@@ -187,14 +181,37 @@ fn prometheus_results<'a>(
     let shown: BTreeSet<_> = views.filter_map(|view| fleet.position_of(view)).collect();
     let mut results = Vec::new();
     for (position, FleetDiagnosis { cluster, view, findings, summary }) in fleet.diagnoses().enumerate() {
-        if !shown.contains(&position) {
-            let report =
-                diagnosis_report(DiagnosisReport::from_findings(keys, view, summary.verdict, findings));
-            results.push(result(Some(cluster.name.clone()), summary.selector, summary.answered, report));
+        if shown.contains(&position) {
+            continue;
         }
+        let report = diagnosis_report(DiagnosisReport::from_findings(keys, view, summary.verdict, findings));
+        let source = PrometheusJson {
+            url: settings.address(),
+            name: Some(cluster.name.clone()),
+            selector: summary.selector,
+            scraped_at: summary.answered,
+        };
+        results.push(ContextResult {
+            context: cluster.name.clone(),
+            prometheus: Some(source),
+            report,
+            format,
+        });
     }
-    results.extend(fleet.problem.clone().map(|error| result(None, None, None, Err(error.into()))));
+    if let Some(error) = fleet.problem.clone() {
+        results.push(prometheus_failure(error.into(), settings, format));
+    }
     results
+}
+
+/// Returns the row for an error of Prometheus itself.
+fn prometheus_failure<'a>(
+    error: Report,
+    settings: &PrometheusSettings,
+    format: &'a ReportFormat,
+) -> ContextResult<'a> {
+    let source = PrometheusJson { url: settings.address(), name: None, selector: None, scraped_at: None };
+    ContextResult { context: "Prometheus".into(), prometheus: Some(source), report: Err(error), format }
 }
 
 /// Runs `ask` for every context and prints the results, worst first, or in order of arrival with jsonl.
@@ -245,30 +262,41 @@ fn run_for_all(
     })?;
     results.sort_by(|a, b| b.status().rank().cmp(&a.status().rank()).then_with(|| a.context.cmp(&b.context)));
     match output {
-        OutputFormat::Table => {
-            let (name, age): (_, &[_]) =
-                if prometheus.is_some() { ("CLUSTER", &["AGE"]) } else { ("CONTEXT", &[]) };
-            let head = [&[name, "VERDICT"], format.head, age, &["REASON"]].concat();
-            let right: Vec<_> = format.right.iter().map(|i| i + 2).collect();
-            let clusters = results.iter().filter(|r| r.prometheus.as_ref().is_none_or(|p| p.name.is_some()));
-            let summary = FleetSummary::from_statuses(clusters.map(ContextResult::status));
-            let rows = results.iter().map(|result| result.row(prometheus.is_some()));
-            print(&format!("{}\n{summary}\n", table(&head, rows, &right)))?;
-            if results.iter().any(|result| result.prometheus.is_some() && result.report.is_ok()) {
-                print(&format!(
-                    "AGE is the time since Prometheus scraped the cluster. In those rows, alarms are \
-                     estimated from the metrics.\n\
-                     Not checked there: {NOT_IN_METRICS}\n"
-                ))?;
-            }
-        }
+        OutputFormat::Table => print_table(&results, format, prometheus.is_some())?,
         OutputFormat::Json => print_json(&FleetReport { contexts: &results })?,
         OutputFormat::Jsonl => {}
     }
     Ok(Exit::worst(results.iter().map(ContextResult::exit)))
 }
 
+fn print_table(results: &[ContextResult<'_>], format: &ReportFormat, has_prometheus: bool) -> Result<()> {
+    let mut head = vec![if has_prometheus { "CLUSTER" } else { "CONTEXT" }, "VERDICT"];
+    let right: Vec<_> = format.right.iter().map(|column| column + head.len()).collect();
+    head.extend_from_slice(format.head);
+    if has_prometheus {
+        head.push("AGE");
+    }
+    head.push("REASON");
+    let clusters = results.iter().filter(|result| result.is_cluster());
+    let summary = FleetSummary::from_statuses(clusters.map(ContextResult::status));
+    let rows = results.iter().map(|result| result.row(has_prometheus));
+    print(&format!("{}\n{summary}\n", table(&head, rows, &right)))?;
+    if results.iter().any(|result| result.prometheus.is_some() && result.report.is_ok()) {
+        print(&format!(
+            "AGE is the time since Prometheus scraped the cluster. In those rows, alarms are estimated from \
+             the metrics.\n\
+             Not checked there: {NOT_IN_METRICS}\n"
+        ))?;
+    }
+    Ok(())
+}
+
 impl ContextResult<'_> {
+    /// Returns `false` for an error of Prometheus itself.
+    fn is_cluster(&self) -> bool {
+        self.prometheus.as_ref().is_none_or(|source| source.name.is_some())
+    }
+
     fn exit(&self) -> Exit {
         match &self.report {
             Ok(report) => report.exit,

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use clap::Args;
 use color_eyre::{Report, Result};
-use itertools::Itertools;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
@@ -20,7 +19,7 @@ use crate::cli::runtime::wait_for_end_without_suspend;
 use crate::config::{OutputFormat, Settings, parse_positive_duration};
 use crate::diagnose::Sources;
 use crate::keys::{KeyReader, KeysError, TempDirectories, WriteTally, WriteWatcher, read_kept_writes};
-use crate::model::keys::{KeyLevel, UnknownCause, WriteCounts, WriteReport, WriterName, share};
+use crate::model::keys::{KeyGroup, KeyLevel, UnknownCause, WriteCounts, WriteReport, WriterName, share};
 use crate::model::text::shortened;
 use crate::model::units::{percent, span, thousands};
 use crate::model::{Bytes, ClusterEvidence, UntrustedText};
@@ -176,14 +175,13 @@ fn print_reports(
     } else {
         text += &format!("; all numbers are per second\n\n{tables}");
     }
-    let kept_revisions = kept.map(|kept| {
+    let mut kept_revisions = None;
+    if let Some(kept) = kept {
         let (tables, json) = format_report(kept, args, format);
-        text += &format!(
-            "\nuncompacted revisions of {}; all numbers are sums\n\n{tables}",
-            evidence.name_of(kept.member)
-        );
-        json
-    });
+        let member = evidence.name_of(kept.member);
+        text += &format!("\nuncompacted revisions of {member}; all numbers are sums\n\n{tables}");
+        kept_revisions = Some(json);
+    }
     let mut sources = Sources::default();
     // The rules need the writes to all keys.
     if args.prefix.is_empty() {
@@ -199,15 +197,28 @@ fn print_reports(
     print_result(format, &text, &json)
 }
 
-/// The tables have rates for a watch, and sums for kept revisions, which have no time.
+/// Returns a rate for a watch, and the sum for kept revisions, which have no time.
+fn format_count(report: &WriteReport, count: u64) -> String {
+    if report.span.is_zero() { thousands(count) } else { report.format_rate(count) }
+}
+
+/// Works like [`format_count`], for the written bytes.
+fn format_bytes(report: &WriteReport, counts: &WriteCounts) -> String {
+    if report.span.is_zero() { counts.bytes.to_string() } else { report.byte_rate(counts).to_string() }
+}
+
+/// Returns the tables, and the same data for JSON.
 fn format_report(report: &WriteReport, args: &WritersArgs, format: OutputFormat) -> (String, ReportJson) {
     let level = KeyLevel::from_sums(args.prefix.as_bytes(), &report.groups, &report.total);
     let rows = GroupRows::new(&level, &report.groups, &report.total, args.limit, format);
-    let has_rates = !report.span.is_zero();
-    let number = |count| if has_rates { report.format_rate(count) } else { thousands(count) };
-    let bytes = |c: &WriteCounts| if has_rates { report.byte_rate(c) } else { c.bytes }.to_string();
-    let mut text = rows.format_table(["WRITES", "CREATES", "UPDATES", "DELETES", "BYTES"], |c| {
-        [number(c.writes()), number(c.creates), number(c.updates), number(c.deletes), bytes(c)]
+    let mut text = rows.format_table(["WRITES", "CREATES", "UPDATES", "DELETES", "BYTES"], |counts| {
+        [
+            format_count(report, counts.writes()),
+            format_count(report, counts.creates),
+            format_count(report, counts.updates),
+            format_count(report, counts.deletes),
+            format_bytes(report, counts),
+        ]
     });
     if report.is_sample {
         text += "These numbers are estimates from a sample, which keeps the load on the member low.\n";
@@ -217,44 +228,67 @@ fn format_report(report: &WriteReport, args: &WritersArgs, format: OutputFormat)
             "Not in these numbers: {} revisions of any key ({}/s), because the watch was at its limit or \
              interrupted.\n",
             thousands(report.missed),
-            number(report.missed)
+            format_count(report, report.missed)
         );
     }
-    let writers = report.writers.iter().take(TOP_ROWS);
-    let cells = writers.clone().map(|(writer, c)| {
-        let [of_writes, of_bytes] =
-            [share(c.writes(), report.total.writes()), c.bytes.share_of(report.total.bytes)].map(percent);
-        [writer.label(), resource(writer), number(c.writes()), of_writes, bytes(c), of_bytes]
-    });
-    if cells.len() > 0 {
-        let head = ["WRITER", "RESOURCE", "WRITES", "OF WRITES", "BYTES", "OF BYTES"];
-        text += &format!("\n{}", table(&head, cells, &[2, 3, 4, 5]));
-    }
-    for (writer, counts) in writers {
-        if let Some(cause) = writer.cause {
-            text += &format!("Unknown writer of {}: {}.\n", resource(writer), cause.explain(counts));
-        }
-    }
-    let keys = report.groups.iter().filter(|(group, _)| !group.is_prefix).take(TOP_ROWS).collect_vec();
-    let cells = keys.iter().map(|(key, c)| {
-        [shortened(&key.to_string(), MAX_NAME), number(c.writes()), bytes(c), or_dash(c.describe_writers())]
-    });
-    if cells.len() > 0 {
-        text += &format!("\n{}", table(&["MOST WRITTEN KEYS", "WRITES", "BYTES", "WRITER"], cells, &[1, 2]));
-    }
+    text += &format_writers(report);
+    text += &format_most_written(report);
     let writers = report.writers.iter().map(|(writer, counts)| WriterJson {
         path: writer.resource.to_string(),
         writes: WritesJson { writer: writer.known_manager().cloned(), ..counts.into() },
         unknown_cause: writer.cause,
         candidates: counts.main_candidates().cloned().collect(),
     });
-    let most_written = keys.iter().map(|(key, counts)| WrittenKeyJson {
+    let most_written = most_written_keys(report).map(|(key, counts)| WrittenKeyJson {
         path: key.to_string(),
         writes: counts.into(),
         rivals: counts.rivals().into_iter().cloned().collect(),
     });
     let keys = KeysJson { member_id: report.member, rows: rows.map(|counts| (&counts).into()) };
     (text, ReportJson { keys, writers: writers.collect(), most_written: most_written.collect() })
+}
+
+fn format_writers(report: &WriteReport) -> String {
+    if report.writers.is_empty() {
+        return String::new();
+    }
+    let mut rows = Vec::new();
+    let mut notes = String::new();
+    for (writer, counts) in report.writers.iter().take(TOP_ROWS) {
+        rows.push([
+            writer.label(),
+            resource(writer),
+            format_count(report, counts.writes()),
+            percent(share(counts.writes(), report.total.writes())),
+            format_bytes(report, counts),
+            percent(counts.bytes.share_of(report.total.bytes)),
+        ]);
+        if let Some(cause) = writer.cause {
+            notes += &format!("Unknown writer of {}: {}.\n", resource(writer), cause.explain(counts));
+        }
+    }
+    let head = ["WRITER", "RESOURCE", "WRITES", "OF WRITES", "BYTES", "OF BYTES"];
+    format!("\n{}{notes}", table(&head, rows, &[2, 3, 4, 5]))
+}
+
+fn most_written_keys(report: &WriteReport) -> impl Iterator<Item = &(KeyGroup, WriteCounts)> {
+    report.groups.iter().filter(|(group, _)| !group.is_prefix).take(TOP_ROWS)
+}
+
+fn format_most_written(report: &WriteReport) -> String {
+    let mut rows = Vec::new();
+    for (key, counts) in most_written_keys(report) {
+        rows.push([
+            shortened(&key.to_string(), MAX_NAME),
+            format_count(report, counts.writes()),
+            format_bytes(report, counts),
+            or_dash(counts.describe_writers()),
+        ]);
+    }
+    if rows.is_empty() {
+        return String::new();
+    }
+    format!("\n{}", table(&["MOST WRITTEN KEYS", "WRITES", "BYTES", "WRITER"], rows, &[1, 2]))
 }
 
 fn resource(writer: &WriterName) -> String {
