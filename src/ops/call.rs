@@ -3,6 +3,11 @@
 //! etcd may have carried a lost call out, may still do so, or may even start later: a suspended process reads
 //! it from its socket when it continues, and TCP sends it again after a partition.
 //! So "done" can be said at once, and "failed" only when it cannot happen any more.
+//!
+//! A call expires when its members have responded again for as long as the outage took, but for at least
+//! 10 s and at most 125 s. A call that goes through Raft also needs the same leader for that time.
+//!
+//! Example: the member of a lost call hangs for 40 s. The call expires 40 s after the member is back.
 
 use std::time::Duration;
 
@@ -53,11 +58,18 @@ pub struct PendingCall {
     members: Vec<MemberId>,
     /// Whether it goes through Raft: then it can be committed as long as there is no leader.
     needs_leader: bool,
-    /// Since when all these members respond, and the leader since then.
-    responding_since: Option<(Duration, Option<MemberId>)>,
+    /// `None` until these members respond again, and during each further outage.
+    stable: Option<StablePeriod>,
     observed_at: Duration,
     /// The total time without these members since the call was sent.
     outage: Duration,
+}
+
+/// A time in which all members of a call respond. A call through Raft also has one leader in this time.
+#[derive(Clone, Copy, Debug)]
+struct StablePeriod {
+    since: Duration,
+    leader: Option<MemberId>,
 }
 
 impl PendingCall {
@@ -76,34 +88,45 @@ impl PendingCall {
             sent_at,
             members,
             needs_leader: properties.route.can_retry_elsewhere(),
-            responding_since: None,
+            stable: None,
             observed_at: sent_at,
             outage: Duration::ZERO,
         }
     }
 
     pub fn observe(&mut self, view: &ClusterView, at: Duration) {
-        // A removed member carries nothing out any more.
-        let mut members = self.members.iter().filter_map(|id| view.member(*id));
-        let are_back =
-            members.all(|m| m.state.is_responding()) && (!self.needs_leader || view.leader.is_some());
-        if !are_back || self.responding_since.is_none() {
-            self.outage += at.saturating_sub(self.observed_at);
-        }
+        let elapsed = at.saturating_sub(self.observed_at);
         self.observed_at = at;
-        let has_new_leader = self.responding_since.is_some_and(|(_, leader)| leader != view.leader);
-        if !are_back {
-            self.responding_since = None;
-        } else if self.responding_since.is_none() || (self.needs_leader && has_new_leader) {
-            self.responding_since = Some((at, view.leader));
+        if !self.can_be_carried_out(view) {
+            self.outage += elapsed;
+            self.stable = None;
+            return;
         }
+        let new_period = StablePeriod { since: at, leader: view.leader };
+        let Some(period) = self.stable else {
+            // The outage may have lasted until this poll.
+            self.outage += elapsed;
+            self.stable = Some(new_period);
+            return;
+        };
+        if self.needs_leader && period.leader != view.leader {
+            self.stable = Some(new_period);
+        }
+    }
+
+    fn can_be_carried_out(&self, view: &ClusterView) -> bool {
+        if self.needs_leader && view.leader.is_none() {
+            return false;
+        }
+        // A removed member carries nothing out any more.
+        self.members.iter().filter_map(|id| view.member(*id)).all(|m| m.state.is_responding())
     }
 
     /// Returns whether it cannot be carried out any more. The time between two attempts of TCP grows with the
     /// time that it tries: the next one comes within about the time of the outage.
     pub fn has_expired(&self, at: Duration) -> bool {
         let wait = self.outage.clamp(MIN_WAIT, MAX_TCP_RETRY);
-        self.responding_since.is_some_and(|(since, _)| at.saturating_sub(since) >= wait)
+        self.stable.is_some_and(|period| at.saturating_sub(period.since) >= wait)
     }
 
     /// Returns whether a request to stop may end the wait for the outcome.

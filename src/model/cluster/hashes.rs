@@ -55,18 +55,39 @@ pub(crate) fn most_frequent<T: Ord>(values: impl Iterator<Item = T>) -> Option<T
     values.sorted().dedup_with_count().max().map(|(_, value)| value)
 }
 
+struct ComparableHash {
+    member: MemberId,
+    hash: u32,
+}
+
 impl HashCheck {
+    /// Returns the hashes with the most frequent compact revision.
+    fn comparable_hashes(&self) -> Vec<ComparableHash> {
+        let with_hash = self.answers.iter().filter(|answer| answer.hash.is_some());
+        let Some(compact_revision) = most_frequent(with_hash.filter_map(|answer| answer.compact_revision))
+        else {
+            return Vec::new();
+        };
+        let mut hashes = Vec::new();
+        for answer in &self.answers {
+            if let Some(hash) = answer.hash
+                && answer.compact_revision == Some(compact_revision)
+            {
+                hashes.push(ComparableHash { member: answer.member, hash });
+            }
+        }
+        hashes
+    }
+
     /// Compares hashes with the most frequent compact revision, as etcd's own check does.
     pub fn agreement(&self) -> HashCheckResult {
-        let hashes = self.answers.iter().filter_map(|a| Some((a.member, a.hash?, a.compact_revision?)));
-        let compact_revision = most_frequent(hashes.clone().map(|(_, _, compacted)| compacted));
-        let hashes = hashes.filter(|(_, _, compacted)| Some(*compacted) == compact_revision).collect_vec();
-        let hash = match most_frequent(hashes.iter().map(|(_, hash, _)| *hash)) {
+        let hashes = self.comparable_hashes();
+        let hash = match most_frequent(hashes.iter().map(|entry| entry.hash)) {
             Some(hash) if hashes.len() > 1 => hash,
             _ => return HashCheckResult::TooFew,
         };
         let different =
-            hashes.iter().filter(|(_, other, _)| *other != hash).map(|(id, ..)| *id).collect_vec();
+            hashes.iter().filter(|entry| entry.hash != hash).map(|entry| entry.member).collect_vec();
         if different.is_empty() {
             return HashCheckResult::Same { members: hashes.len(), hash };
         }
@@ -105,10 +126,12 @@ impl HashCheck {
                 let others = self.answers.len() - members;
                 let same =
                     format!("{members} members have the same data at revision {revision} (hash {hash:08x})");
-                if missing.is_empty() && others > 0 {
-                    return format!("{same}; {others} had another compact revision");
-                } else if missing.is_empty() {
-                    return same;
+                if missing.is_empty() {
+                    return if others > 0 {
+                        format!("{same}; {others} had another compact revision")
+                    } else {
+                        same
+                    };
                 }
                 // The missing members come first, because the end of the line may be cut off.
                 let missing: Vec<_> =

@@ -1,4 +1,14 @@
 //! The short names of members, for text that a person reads.
+//!
+//! 1. A host name loses as much of its domain as it can, while it still differs from the other names.
+//! 2. While a name has more than 16 characters, all names lose the first words that they share.
+//!    Each rest must start with a letter, and have at least 6 characters.
+//! 3. If a name still has more than 20 characters, the names lose the random suffix of k3s before step 2.
+//!    All names must have such a suffix, and must differ without it.
+//! 4. A name stays whole if its short form is also the short or full name of another member.
+//!
+//! Example: `prod-cluster-etcd-node-a.example.com` and `prod-cluster-etcd-node-b.example.com` become
+//! `etcd-node-a` and `etcd-node-b`.
 
 use itertools::Itertools;
 
@@ -18,19 +28,24 @@ const SEPARATORS: [char; 3] = ['-', '_', '.'];
 /// Returns the short form of each name, in the same order.
 /// Different names stay different, and no result is the full name of another member.
 pub fn short_names(full_names: &[String]) -> Vec<&str> {
-    let hosts = full_names.iter().map(|name| host_of(name)).collect_vec();
-    let mut names = without_domains(&hosts);
     // A row that has only a URL must not change the other names. It can even be one of these members.
-    let members = full_names.iter().filter(|name| is_host_name(name)).map(String::as_str).collect_vec();
-    let rests = without_extra_words(&without_domains(&members));
-    let member_uses = rests.iter().chain(&members).copied().counts();
-    for (at, rest) in full_names.iter().positions(|name| is_host_name(name)).zip(rests) {
-        names[at] = rest;
+    // So the host names are shortened, and counted, without such rows.
+    let host_names = full_names.iter().filter(|name| is_host_name(name)).map(String::as_str).collect_vec();
+    let short_host_names = without_extra_words(&without_domains(&host_names));
+    let uses_by_hosts = short_host_names.iter().chain(&host_names).copied().counts();
+
+    let all_hosts = full_names.iter().map(|name| host_of(name)).collect_vec();
+    let mut names = without_domains(&all_hosts);
+    let host_positions = full_names.iter().positions(|name| is_host_name(name));
+    for (position, short) in host_positions.zip(short_host_names) {
+        names[position] = short;
     }
-    let all_uses = names.iter().copied().chain(full_names.iter().map(String::as_str)).counts();
+    let uses_by_all = names.iter().copied().chain(full_names.iter().map(String::as_str)).counts();
+
     for (name, full) in names.iter_mut().zip(full_names) {
-        let uses = if is_host_name(full) { &member_uses } else { &all_uses };
-        if uses[*name] > 1 {
+        let uses = if is_host_name(full) { &uses_by_hosts } else { &uses_by_all };
+        let is_ambiguous = uses[*name] > 1;
+        if is_ambiguous {
             *name = full;
         }
     }
@@ -90,7 +105,8 @@ fn without_extra_words<'a>(names: &[&'a str]) -> Vec<&'a str> {
 /// k3s and RKE2 append eight random hex digits to the name of the host.
 fn k3s_host(name: &str) -> Option<&str> {
     let (host, suffix) = name.rsplit_once('-')?;
-    (suffix.len() == 8 && suffix.chars().all(|c| c.is_ascii_hexdigit())).then_some(host)
+    let is_random = suffix.len() == 8 && suffix.chars().all(|c| c.is_ascii_hexdigit());
+    if is_random { Some(host) } else { None }
 }
 
 /// All names lose the same words, so that they still line up.
@@ -130,14 +146,17 @@ impl ClusterView {
         let uses = full_names.iter().counts();
         let mut found = Vec::new();
         for ((m, full), short) in self.members.iter().zip(&full_names).zip(short_names(&full_names)) {
-            // Namesakes have other labels, but their name is taken too.
-            found.push(if uses[full] > 1 {
-                m.id.map(|id| id.to_string())
-            } else if short == full || self.members.iter().any(|other| other.name.raw() == short) {
-                None
+            if uses[full] > 1 {
+                found.push(m.id.map(|id| id.to_string()));
+                continue;
+            }
+            // Members with the same name have other labels, so `short_names` has not seen their name.
+            let is_taken = self.members.iter().any(|other| other.name.raw() == short);
+            if short == full || is_taken {
+                found.push(None);
             } else {
-                Some(short.to_owned())
-            });
+                found.push(Some(short.to_owned()));
+            }
         }
         found
     }
@@ -159,12 +178,9 @@ impl ClusterView {
         // A row that has only an endpoint can be the same member.
         let others = self.members.iter().map(MemberView::full_label).filter(|label| is_host_name(label));
         let names = others.chain([name.to_owned()]).collect_vec();
-        match short_names(&names).pop() {
-            Some(short) if self.members.iter().all(|m| m.name.is_empty() || m.label() != short) => {
-                short.to_owned()
-            }
-            _ => name.to_owned(),
-        }
+        let short = short_names(&names).pop().unwrap_or(name);
+        let is_taken = self.members.iter().any(|m| !m.name.is_empty() && m.label() == short);
+        if is_taken { name.to_owned() } else { short.to_owned() }
     }
 }
 

@@ -1,4 +1,7 @@
 //! Divides keys into groups: Kubernetes keys by resource and namespace, other keys at each `/` and `:`.
+//!
+//! Example: `/registry/pods/default/web` is in the groups `/registry/pods/` and `/registry/pods/default/`.
+//! `app:users/7` is in the groups `app:` and `app:users/`.
 
 use std::fmt;
 
@@ -59,7 +62,10 @@ impl KeyGroup {
 
     /// Returns the path as one argument for bash or zsh, also if it is not UTF-8.
     pub fn shell_quoted(&self) -> String {
-        str::from_utf8(&self.path).map_or_else(|_| format!("$'{}'", self.path.escape_ascii()), shell_quoted)
+        match str::from_utf8(&self.path) {
+            Ok(text) => shell_quoted(text),
+            Err(_) => format!("$'{}'", self.path.escape_ascii()),
+        }
     }
 
     /// Returns the name in `kubectl get`, if the group is a whole Kubernetes resource.
@@ -75,9 +81,14 @@ impl KeyGroup {
 
     /// Returns the resource, or the rest of the path after the last separator of `parent`.
     pub(crate) fn label_below(&self, parent: &[u8]) -> String {
-        let directory = parent.iter().rposition(|b| b"/:".contains(b)).map_or(0, |at| at + 1);
-        let rest = self.path.strip_prefix(&parent[..directory]).filter(|rest| !rest.is_empty());
-        self.resource().unwrap_or_else(|| escape(rest.unwrap_or(&self.path)))
+        if let Some(resource) = self.resource() {
+            return resource;
+        }
+        let directory_length = parent.iter().rposition(|b| b"/:".contains(b)).map_or(0, |at| at + 1);
+        match self.path.strip_prefix(&parent[..directory_length]) {
+            Some(rest) if !rest.is_empty() => escape(rest),
+            _ => escape(&self.path),
+        }
     }
 }
 
@@ -89,12 +100,24 @@ impl fmt::Display for KeyGroup {
 
 /// Returns the prefixes of all groups that contain a key, the shortest first.
 pub(super) fn prefixes(key: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let (start, separators): (_, &[u8]) = match root_of(key) {
-        // Names such as `system:node` contain colons.
-        Some(_) => (resource_length(key).map_or(key.len(), |length| length - 1), b"/"),
-        None => (1, b"/:"),
-    };
-    (start..key.len()).filter(move |at| separators.contains(&key[*at])).map(|at| &key[..=at]).take(MAX_DEPTH)
+    // In Kubernetes, names such as `system:node` contain colons.
+    let separators: &[u8] = if root_of(key).is_some() { b"/" } else { b"/:" };
+    let ends = (search_start(key)..key.len()).filter(move |at| separators.contains(&key[*at]));
+    ends.map(|at| &key[..=at]).take(MAX_DEPTH)
+}
+
+/// Returns the first position at which a separator ends a group.
+fn search_start(key: &[u8]) -> usize {
+    if root_of(key).is_none() {
+        // A leading separator alone is not a group.
+        return 1;
+    }
+    match resource_length(key) {
+        // The slash after the resource ends the first group.
+        Some(length) => length - 1,
+        // A key of Kubernetes without a resource is in no group.
+        None => key.len(),
+    }
 }
 
 /// Returns the prefix of the Kubernetes resource of a key, or the first part of another key.
@@ -113,13 +136,16 @@ fn resource_length(key: &[u8]) -> Option<usize> {
     let first = parts.next()?;
     // The name of an API group has a dot. Services and endpoints share a directory.
     let has_two_parts = first.contains(&b'.') || first == b"services/";
-    Some(root + first.len() + if has_two_parts { parts.next()?.len() } else { 0 })
+    let second_length = if has_two_parts { parts.next()?.len() } else { 0 };
+    Some(root + first.len() + second_length)
 }
 
 /// Returns the Kubernetes resource of a key, as in `kubectl get`: `pods`, `ciliumnodes.cilium.io`.
 /// It is safe to print.
 pub fn resource_name(key: &[u8]) -> Option<String> {
-    let path = escape(&key[root_of(key)?.len()..resource_length(key)? - 1]);
+    let start = root_of(key)?.len();
+    let final_slash = resource_length(key)? - 1;
+    let path = escape(&key[start..final_slash]);
     Some(match (path.as_str(), path.split_once('/')) {
         ("minions", _) => "nodes".into(),
         ("controllers", _) => "replicationcontrollers".into(),

@@ -2,6 +2,9 @@
 //!
 //! The limits are those of etcd's `mvcc` package in 3.4 to 3.7: etcd refuses a read and cancels a watch
 //! *below* the compact revision. At the compact revision both work.
+//!
+//! A screen draws the revisions as a line. Compacted revisions, if there are any, take its first 20%.
+//! Future revisions take its last 10%, and readable revisions take the rest.
 
 use crate::model::Revision;
 use crate::model::units::thousands;
@@ -101,15 +104,20 @@ impl RevisionRange {
     /// revision, because these are the interesting ones.
     pub fn step(self, from: Revision, hundredths: i16) -> Revision {
         let from = Revision(from.0.clamp(1, self.last().0));
-        let to = self.at(self.share(from) + f64::from(hundredths) / 100.0);
-        let to = match hundredths {
-            0 => return from,
-            1.. => to.0.max(from.0 + 1),
-            _ => to.0.min(from.0 - 1),
+        if hundredths == 0 {
+            return from;
+        }
+        let target = self.at(self.share(from) + f64::from(hundredths) / 100.0);
+        let stops = [self.oldest(), self.current_revision.0];
+        let to = if hundredths > 0 {
+            let target = target.0.max(from.0 + 1);
+            let passed = stops.into_iter().filter(|stop| from.0 < *stop && *stop < target);
+            passed.min().unwrap_or(target)
+        } else {
+            let target = target.0.min(from.0 - 1);
+            let passed = stops.into_iter().filter(|stop| target < *stop && *stop < from.0);
+            passed.max().unwrap_or(target)
         };
-        let edges = [self.oldest(), self.current_revision.0];
-        let passed = edges.into_iter().filter(|e| (from.0.min(to) + 1..from.0.max(to)).contains(e));
-        let to = if hundredths > 0 { passed.min() } else { passed.max() }.unwrap_or(to);
         Revision(to.clamp(1, self.last().0))
     }
 
@@ -142,16 +150,19 @@ pub(crate) fn format_revision(r: Revision) -> String {
     thousands(u64::try_from(r.0).unwrap_or_default())
 }
 
+/// Counts the revisions from `from` to `to`, both included.
 fn count(from: i64, to: i64) -> u64 {
     u64::try_from(to.saturating_sub(from).saturating_add(1)).unwrap_or_default()
 }
 
+/// Returns how far `r` is on the way from `from` to `to`, from 0 to 1.
 #[allow(clippy::cast_precision_loss)] // a place on a line of a few hundred cells
 fn part(r: i64, from: i64, to: i64) -> f64 {
     let whole = to.saturating_sub(from);
     if whole <= 0 { 1.0 } else { (r.saturating_sub(from) as f64 / whole as f64).clamp(0.0, 1.0) }
 }
 
+/// Returns the revision at this part of the way from `from` to `to`.
 #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation)] // a position on the drawn line
 fn between(from: i64, to: i64, part: f64) -> i64 {
     from.saturating_add((to.saturating_sub(from) as f64 * part).round() as i64)
@@ -165,7 +176,8 @@ pub fn revisions_to_keep(count: u64) -> u64 {
 /// Returns whether a cluster with `revision` has started without the data that had reached `before`.
 /// A recovery loses far less.
 pub const fn is_emptied(revision: Revision, before: Revision) -> bool {
-    revision.0 <= 1 && before.0 > 1 || revision.0 < before.0 / 2
+    let has_lost_all_writes = revision.0 <= 1 && before.0 > 1;
+    has_lost_all_writes || revision.0 < before.0 / 2
 }
 
 #[cfg(test)]

@@ -130,11 +130,19 @@ impl PastOperation {
         Some((at + 1, &self.steps[at]))
     }
 
+    /// Returns the interrupted step, or else the last started step if it is not done. Numbers start at 1.
+    fn unfinished_step(&self) -> Option<(usize, &PastStep)> {
+        if let Some(interrupted) = self.interrupted_step() {
+            return Some(interrupted);
+        }
+        let index = self.steps.iter().rposition(|step| step.is_started)?;
+        let step = &self.steps[index];
+        if step.is_done() { None } else { Some((index + 1, step)) }
+    }
+
     /// Returns `in step 2 of 3, defragment m2`, or `after step 1 of 3`.
     pub fn describe_position(&self) -> Sentence {
-        let last_started = (1..).zip(&self.steps).filter(|(_, step)| step.is_started).last();
-        let cancelled = last_started.filter(|(_, step)| !step.is_done());
-        if let Some((number, step)) = self.interrupted_step().or(cancelled) {
+        if let Some((number, step)) = self.unfinished_step() {
             let title = if step.title.is_empty() { "a step".into() } else { step.title.clone() };
             return sentence!("in step {number} of {}, {}", self.steps.len().to_string(), title);
         }
@@ -228,7 +236,8 @@ impl OperationHistory {
     /// Returns the operation that another process runs now, and that process.
     pub(crate) fn running_elsewhere(&self) -> Option<(&PastOperation, &str)> {
         let holder = self.lock_holder.as_deref()?;
-        Some((self.operations.iter().rfind(|p| !p.is_snapshot()).filter(|p| p.is_interrupted())?, holder))
+        let last = self.operations.iter().rfind(|past| !past.is_snapshot())?;
+        if last.is_interrupted() { Some((last, holder)) } else { None }
     }
 
     pub(in crate::ops) fn is_of_this_host(&self, plan: &PlanId) -> bool {
@@ -262,22 +271,26 @@ impl OperationHistory {
             operation.place_step(*step, Some(action))?;
             if *end == StepOutcome::Done {
                 self.learn(operation.plan.selector().to_owned(), at, action, stats.clone());
-                if let Some(member) = action.defragmented_member()
-                    && let Some(time) = operation.times.iter().find(|time| time.step == *step)
-                {
-                    self.add_defragmentation(member, time.started_at, stats);
-                }
+                self.add_defragmentation(operation, *step, action, stats);
             }
         }
         operation.fold(event, at);
         Some(())
     }
 
-    fn add_defragmentation(&mut self, member: MemberId, started_at: Timestamp, stats: &StepStats) {
-        let Some(Ok(finished_at)) = stats.took_ms.map(|ms| started_at.checked_add(Duration::from_millis(ms)))
-        else {
-            return;
-        };
+    /// Keeps a finished step if it has defragmented a member, and its times are known.
+    fn add_defragmentation(
+        &mut self,
+        operation: &StoredOperation,
+        index: usize,
+        action: &StepAction,
+        stats: &StepStats,
+    ) {
+        let Some(member) = action.defragmented_member() else { return };
+        let Some(time) = operation.times.iter().find(|time| time.step == index) else { return };
+        let Some(took_ms) = stats.took_ms else { return };
+        let started_at = time.started_at;
+        let Ok(finished_at) = started_at.checked_add(Duration::from_millis(took_ms)) else { return };
         if self.defragmentations.len() == MAX_DEFRAGMENTATIONS {
             self.defragmentations.remove(0);
         }
@@ -330,9 +343,11 @@ fn cluster_of(entry: &fs::DirEntry) -> Option<ClusterId> {
 
 /// Reads the journals of all clusters.
 pub fn read_all(directory: &Path) -> Vec<(ClusterId, OperationHistory)> {
-    let entries =
-        mounts::check(directory).and_then(|()| fs::read_dir(directory)).into_iter().flatten().flatten();
-    let clusters = entries.filter_map(|entry| cluster_of(&entry));
+    if mounts::check(directory).is_err() {
+        return Vec::new();
+    }
+    let Ok(entries) = fs::read_dir(directory) else { return Vec::new() };
+    let clusters = entries.flatten().filter_map(|entry| cluster_of(&entry));
     clusters.map(|cluster| (cluster, read(directory, cluster))).collect()
 }
 

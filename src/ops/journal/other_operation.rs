@@ -97,28 +97,38 @@ impl OtherOperation {
             // The start is on the clock of another host, which may be ahead.
             return Some(started_at.min(last_poll));
         }
-        self.defragmented_member(view).map(|_| last_poll)
+        // An old lock may be that of a killed process, so it counts only during a defragmentation.
+        if self.defragmented_member(view).is_some() { Some(last_poll) } else { None }
     }
 
     /// Returns the operation that another process runs now.
     /// The lock and the journal are read with a delay, so they can still show the `own` plan of this process.
     pub fn find(history: &OperationHistory, lock: &LockStatus, own: Option<&PlanId>) -> Option<Self> {
-        Self::find_any(history, lock).filter(|other| own.is_none() || other.plan.as_ref() != own)
+        let other = Self::find_any(history, lock)?;
+        let is_own = own.is_some() && other.plan.as_ref() == own;
+        if is_own { None } else { Some(other) }
     }
 
     /// A killed process leaves its lock, so a lock is ignored if the journal of this host shows that its
     /// process has ended.
     fn find_any(history: &OperationHistory, lock: &LockStatus) -> Option<Self> {
-        let here = history.running_elsewhere();
-        if let LockStatus::Held(held) = lock {
-            let has_ended = held.plan.as_ref().is_some_and(|plan| {
-                history.is_of_this_host(plan) && here.is_none_or(|(running, _)| running.plan != *plan)
-            });
-            if !has_ended {
-                return Some(Self::clone(held));
-            }
+        if let LockStatus::Held(held) = lock
+            && !held.has_ended(history)
+        {
+            return Some(Self::clone(held));
         }
-        let (past, process) = here?;
+        Self::from_journal(history)
+    }
+
+    /// Returns whether this host has started the operation, and does not run it any more.
+    fn has_ended(&self, history: &OperationHistory) -> bool {
+        let Some(plan) = &self.plan else { return false };
+        let is_running = history.running_elsewhere().is_some_and(|(running, _)| running.plan == *plan);
+        history.is_of_this_host(plan) && !is_running
+    }
+
+    fn from_journal(history: &OperationHistory) -> Option<Self> {
+        let (past, process) = history.running_elsewhere()?;
         Some(Self {
             title: past.title.clone(),
             step: past.interrupted_step().map(|(_, step)| step.title.clone()),
@@ -159,31 +169,40 @@ fn to_announced(step: &PastStep) -> Option<AnnouncedStep> {
 /// Fails if no healthy voter returns the key within two seconds.
 pub async fn read_lock(poll: &PollHandle) -> Result<LockStatus, EtcdError> {
     let view = poll.view();
-    let is_corrupt = view.alarm_member_ids(AlarmKind::Corrupt).next().is_some();
-    let cluster = view.cluster_id;
-    let connections =
-        reachable_voters(&view).into_iter().filter_map(|m| poll.connection(m.endpoint.as_ref()?));
-    let reads = (0..).zip(connections).map(|(i, connection)| {
-        Box::pin(async move {
-            if i > 0 {
-                sleep(NEXT_VOTER_DELAY * i).await;
-            }
-            let value = read_to_the_end(connection.clone()).await?;
-            let value = value.filter(|value| !cluster.is_some_and(|id| value.is_from_snapshot(id)));
-            let Some(value) = value else { return Ok(LockStatus::Free) };
-            // Under CORRUPT etcd does not remove expired leases, so the key of an ended process stays.
-            if is_corrupt && connection.is_lock_expired().await? {
-                return Ok(LockStatus::Free);
-            }
-            Ok(LockStatus::Held(Box::new(OtherOperation::from_lock(value))))
-        })
-    });
-    let reads: Vec<_> = reads.collect();
+    let mut reads = Vec::new();
+    let mut delay = Duration::ZERO;
+    for m in reachable_voters(&view) {
+        let Some(endpoint) = &m.endpoint else { continue };
+        let Some(connection) = poll.connection(endpoint) else { continue };
+        reads.push(Box::pin(read_status(connection, &view, delay)));
+        delay += NEXT_VOTER_DELAY;
+    }
     if reads.is_empty() {
         return Err(EtcdError::NoLeader);
     }
     let first = timeout(READ_TIMEOUT, select_ok(reads)).await;
     first.unwrap_or(Err(EtcdError::Timeout { after: READ_TIMEOUT })).map(|(status, _)| status)
+}
+
+/// Reads the cluster lock from one voter, after `delay`.
+async fn read_status(
+    connection: Connection,
+    view: &ClusterView,
+    delay: Duration,
+) -> Result<LockStatus, EtcdError> {
+    if !delay.is_zero() {
+        sleep(delay).await;
+    }
+    let Some(value) = read_to_the_end(connection.clone()).await? else { return Ok(LockStatus::Free) };
+    if view.cluster_id.is_some_and(|id| value.is_from_snapshot(id)) {
+        return Ok(LockStatus::Free);
+    }
+    // Under CORRUPT etcd does not remove expired leases, so the key of an ended process stays.
+    let is_corrupt = view.alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt);
+    if is_corrupt && connection.is_lock_expired().await? {
+        return Ok(LockStatus::Free);
+    }
+    Ok(LockStatus::Held(Box::new(OtherOperation::from_lock(value))))
 }
 
 /// Reads the value of the lock in a task that goes on when the caller stops waiting.

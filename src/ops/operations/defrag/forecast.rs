@@ -60,15 +60,17 @@ impl StallForecast {
         let in_use = m.in_use().or(m.db_size()).unwrap_or_default();
         let forecast = Self::from_past(m, past, in_use).unwrap_or_else(|| Self::from_size(in_use));
         let Some(sync) = slow_sync else { return forecast };
+        let slow = Self::from_slow_disk(m, in_use, sync);
+        if slow.time > forecast.time { slow } else { forecast }
+    }
+
+    /// Adds the time of all calls of fsync to the estimate from the size.
+    fn from_slow_disk(m: &MemberView, in_use: Bytes, sync: Duration) -> Self {
         let keys = m.metrics.as_ref().and_then(|sample| sample.keys).unwrap_or_default();
-        let syncs =
-            u32::try_from(MIN_SYNCS + in_use.0 / MIN_SIZE.0 + keys / KEYS_PER_SYNC).unwrap_or(u32::MAX);
-        let time = Self::from_size(in_use).time.saturating_add(sync.saturating_mul(syncs));
-        if time > forecast.time {
-            Self { time, in_use: Some(in_use), source: ForecastSource::SlowDisk }
-        } else {
-            forecast
-        }
+        let syncs = MIN_SYNCS + in_use.0 / MIN_SIZE.0 + keys / KEYS_PER_SYNC;
+        let sync_time = sync.saturating_mul(u32::try_from(syncs).unwrap_or(u32::MAX));
+        let time = Self::from_size(in_use).time.saturating_add(sync_time);
+        Self { time, in_use: Some(in_use), source: ForecastSource::SlowDisk }
     }
 
     /// Adds a time that does not depend on the size, unless a measurement has it already.
@@ -93,15 +95,9 @@ impl StallForecast {
         Self { time, in_use: Some(in_use), source: ForecastSource::OtherMember }
     }
 
-    /// Uses the last defragmentation. A counter without times can include a later one. Then the longer stall
-    /// counts, unless the last known one is from this hour.
+    /// Scales the stall of the last defragmentation to the size in use now.
     fn from_past(m: &MemberView, past: &[Defragmentation], in_use: Bytes) -> Option<Self> {
-        let own =
-            past.iter().filter(|old| Some(old.member) == m.id && old.state == DefragmentationState::Done);
-        let mut last = own.clone().max_by_key(|old| old.from)?;
-        if m.status_at.is_none_or(|now| time_between(last.from, now) > RECENT) {
-            last = own.filter(|old| old.to >= last.from).max_by_key(|old| old.stall)?;
-        }
+        let last = last_defragmentation(m, past)?;
         let source = match last.source {
             StallSource::Journal => ForecastSource::Journal,
             StallSource::Log => ForecastSource::Log,
@@ -110,7 +106,8 @@ impl StallForecast {
         // A short stall of a much smaller db says nothing about this one.
         let may_have_grown =
             last.after.is_none_or(|then| bytes_to_copy(in_use) > MAX_GROWTH * bytes_to_copy(then));
-        if may_have_grown && in_use > MIN_SIZE && last.stall < seconds(bytes_to_copy(in_use) / MAX_RATE) {
+        let is_too_fast = last.stall < seconds(bytes_to_copy(in_use) / MAX_RATE);
+        if may_have_grown && in_use > MIN_SIZE && is_too_fast {
             return None;
         }
         Some(Self { time: last.stall, in_use: last.after, source }.update(Some(in_use), &[]))
@@ -130,12 +127,11 @@ impl StallForecast {
     }
 
     fn scale(self, in_use: Bytes) -> Self {
-        let factor = self.in_use.map_or(1.0, |then| bytes_to_copy(in_use) / bytes_to_copy(then));
-        Self {
-            time: seconds(self.time.as_secs_f64() * factor),
-            in_use: self.in_use.and(Some(in_use)),
-            ..self
-        }
+        let Some(then) = self.in_use else {
+            return Self { time: seconds(self.time.as_secs_f64()), ..self };
+        };
+        let factor = bytes_to_copy(in_use) / bytes_to_copy(then);
+        Self { time: seconds(self.time.as_secs_f64() * factor), in_use: Some(in_use), ..self }
     }
 
     pub const fn is_measured(self) -> bool {
@@ -150,12 +146,14 @@ impl StallForecast {
     /// Returns a text such as `about 17 s` or `11 to 43 s`.
     pub fn describe_time(self) -> String {
         let longest = self.longest().as_secs_f64();
+        if longest < 1.0 {
+            let text = if self.is_measured() { "under 1 s" } else { "about 1 s" };
+            return text.into();
+        }
         let (unit, name) = if longest < 180.0 { (1.0, "s") } else { (60.0, "min") };
         let high = (longest / unit).round();
         let low = (longest / 4.0 / unit).round();
-        if longest < 1.0 {
-            if self.is_measured() { "under 1 s" } else { "about 1 s" }.into()
-        } else if self.is_measured() {
+        if self.is_measured() {
             format!("about {high} {name}")
         } else if low < 1.0 {
             format!("up to {high} {name}")
@@ -170,6 +168,18 @@ impl fmt::Display for StallForecast {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({})", self.describe_time(), self.source)
     }
+}
+
+/// Returns the last finished defragmentation of a member. A counter without times can include a later one.
+/// Then the longer stall counts, unless the last known one is from this hour.
+fn last_defragmentation<'a>(m: &MemberView, past: &'a [Defragmentation]) -> Option<&'a Defragmentation> {
+    let own = past.iter().filter(|old| Some(old.member) == m.id && old.state == DefragmentationState::Done);
+    let last = own.clone().max_by_key(|old| old.from)?;
+    if m.status_at.is_some_and(|now| time_between(last.from, now) <= RECENT) {
+        return Some(last);
+    }
+    let possibly_last = own.filter(|old| old.to >= last.from);
+    possibly_last.max_by_key(|old| old.stall)
 }
 
 fn bytes_to_copy(in_use: Bytes) -> f64 {

@@ -126,17 +126,17 @@ impl PerfCheck<'_> {
         let is_clean = removed.is_ok();
         let note = removed.unwrap_or_else(|error| error.to_string().into());
         let writes = thousands(micros.len() as u64);
-        let reason = match written {
-            Ok(elapsed) => match PerfReport::new(self.options.load, micros, elapsed) {
-                Some(report) if is_clean => {
-                    let perf = Some(Box::new(report));
-                    return Ok(StepStats { perf, ..StepStats::with_note(note) });
-                }
-                _ => format!("ended after {writes} writes; {note}"),
-            },
-            Err(reason) => format!("stopped after {writes} writes: {reason}; {note}"),
+        let elapsed = match written {
+            Ok(elapsed) => elapsed,
+            Err(cause) => {
+                let reason = format!("stopped after {writes} writes: {cause}; {note}");
+                return Err(EtcdError::Incomplete { reason });
+            }
         };
-        Err(EtcdError::Incomplete { reason })
+        if is_clean && let Some(report) = PerfReport::new(self.options.load, micros, elapsed) {
+            return Ok(StepStats { perf: Some(Box::new(report)), ..StepStats::with_note(note) });
+        }
+        Err(EtcdError::Incomplete { reason: format!("ended after {writes} writes; {note}") })
     }
 
     async fn wait_for_stop_reason(&self) -> String {
@@ -174,6 +174,14 @@ impl PerfCheck<'_> {
         [&self.options.prefix.key, format!("{first_lease}/").as_bytes()].concat()
     }
 
+    fn test_key(&self, first_lease: LeaseId, number: u64) -> Vec<u8> {
+        let mut key = self.own_prefix(first_lease);
+        // The keys of etcdctl are not in order either.
+        key.extend(format!("{:016x}", number.reverse_bits()).bytes());
+        key.resize(self.options.prefix.key.len() + KEY_BYTES, b'0');
+        key
+    }
+
     /// Adds the latency of each write to `micros`, and returns the duration of all.
     async fn write_keys(&self, leases: &[LeaseId], micros: &mut Vec<u64>) -> Result<Duration, EtcdError> {
         let options = self.options;
@@ -181,16 +189,19 @@ impl PerfCheck<'_> {
         let started_at = Instant::now();
         let parallel = options.load.max_parallel_writes();
         let interval = Duration::from_secs(1) / options.load.writes_per_second();
+        // After a stall it catches up by one write for each client at most, as etcdctl does.
+        let max_backlog = interval * u32::from(parallel);
         let mut due = Duration::ZERO;
         let puts = (0..options.max_writes()).map_while(|number| {
-            // After a stall it catches up by one write for each client at most, as etcdctl does.
-            due = (due + interval).max(started_at.elapsed().saturating_sub(interval * parallel.into()));
-            let lease = *leases.get(usize::try_from(number / KEYS_PER_LEASE).ok()?)?;
-            let mut key = self.own_prefix(leases[0]);
-            // The keys of etcdctl are not in order either.
-            key.extend(format!("{:016x}", number.reverse_bits()).bytes());
-            key.resize(options.prefix.key.len() + KEY_BYTES, b'0');
-            (due <= options.duration()).then_some(async move {
+            let earliest = started_at.elapsed().saturating_sub(max_backlog);
+            due = (due + interval).max(earliest);
+            if due > options.duration() {
+                return None;
+            }
+            let lease_index = usize::try_from(number / KEYS_PER_LEASE).ok()?;
+            let lease = *leases.get(lease_index)?;
+            let key = self.test_key(leases[0], number);
+            Some(async move {
                 sleep_until(started_at + due).await;
                 let sent_at = Instant::now();
                 let put = connection.put_with_lease(permit, key, &[0; VALUE_BYTES], lease).await;
@@ -218,6 +229,7 @@ impl PerfCheck<'_> {
         let mut poll = self.call.poll.clone();
         let mut advanced_at = Instant::now();
         loop {
+            // Each batch shortens `leases`, so the next attempt continues where this one has failed.
             let attempt = async {
                 let connection = connect(self.call.dialer, &poll.view(), self.call.cluster).await?;
                 for batch in leases.chunks(LEASES_PER_BATCH) {

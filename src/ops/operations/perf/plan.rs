@@ -1,4 +1,9 @@
 //! Plans the performance check, and checks what must be true before and during it.
+//!
+//! The check needs a leader, healthy voters, no alarm, and a prefix without keys. With the test keys, each db
+//! must stay within 80% of its quota, and each known disk must have space. Other clients only give a warning.
+//!
+//! Example: a db has 1.5 GiB of a quota of 2 GiB, and the check can add 0.2 GiB. The plan is blocked.
 
 use super::{ClusterUsage, OBSERVATION_TIME, PerfOptions};
 use crate::advice::next_step::NextStep;
@@ -6,7 +11,7 @@ use crate::model::host::WAL_SEGMENT;
 use crate::model::member::DEFAULT_QUOTA;
 use crate::model::text::shell_quoted;
 use crate::model::units::{percent, quantity, span, thousands};
-use crate::model::{Bytes, ClusterEvidence, ClusterId, ClusterView, Part, Quota, sentence};
+use crate::model::{Bytes, ClusterEvidence, ClusterId, ClusterView, MemberView, Part, Quota, sentence};
 use crate::ops::journal::history::PastOperation;
 use crate::ops::plan::builder::PlanBuilder;
 use crate::ops::plan::conditions::Condition::Met;
@@ -108,8 +113,10 @@ pub fn check_before(cluster: ClusterId, evidence: &ClusterEvidence, options: &Pe
 
 /// Returns whether a performance check may continue. A lag is normal under its load.
 pub(super) fn can_keep_writing(evidence: &ClusterEvidence, cluster: ClusterId) -> Condition {
-    let no_alarm =
-        evidence.alarms.first().map_or(Met, |a| failed(format!("{} is raised", a.kind), diagnose(evidence)));
+    let no_alarm = match evidence.alarms.first() {
+        Some(alarm) => failed(format!("{} is raised", alarm.kind), diagnose(evidence)),
+        None => Met,
+    };
     let voters = all(evidence.voters().map(|m| is_healthy(evidence, m)));
     all([no_alarm, voters, has_leader(evidence, cluster), can_grow(evidence, Bytes(0))])
 }
@@ -118,22 +125,27 @@ pub(super) fn can_keep_writing(evidence: &ClusterEvidence, cluster: ClusterId) -
 /// etcd exits if it cannot allocate the next segment.
 fn has_disk_space(evidence: &ClusterEvidence, options: &PerfOptions) -> Condition {
     let growth = options.max_growth().0;
-    all(evidence.members.iter().filter_map(|m| {
-        let disk = evidence.data_disk(m)?;
-        let for_wal = growth / 2 + WAL_SEGMENT.0;
-        let disks = match disk.wal_free {
-            Some(wal_free) => vec![("disk", disk.free, growth), ("WAL disk", wal_free, for_wal)],
-            None => vec![("disk", disk.free, growth + for_wal)],
-        };
-        let (name, free, needed) = disks.into_iter().find(|(_, free, needed)| free.0 < *needed)?;
-        let reason = sentence!(
-            "the {name} of {} has {free} free, and the check needs {}",
-            m,
-            Bytes(needed).to_string()
-        );
-        let smaller = if free.0 > WAL_SEGMENT.0 { ", or use a smaller --load or --duration" } else { "" };
-        Some(failed(reason, format!("free space on that disk{smaller}")))
-    }))
+    let for_wal = growth / 2 + WAL_SEGMENT.0;
+    let mut conditions = Vec::new();
+    for m in &evidence.members {
+        let Some(disk) = evidence.data_disk(m) else { continue };
+        if let Some(wal_free) = disk.wal_free {
+            conditions.push(check_disk(m, "disk", disk.free, Bytes(growth)));
+            conditions.push(check_disk(m, "WAL disk", wal_free, Bytes(for_wal)));
+        } else {
+            conditions.push(check_disk(m, "disk", disk.free, Bytes(growth + for_wal)));
+        }
+    }
+    all(conditions)
+}
+
+fn check_disk(m: &MemberView, name: &str, free: Bytes, needed: Bytes) -> Condition {
+    if free >= needed {
+        return Met;
+    }
+    let reason = sentence!("the {name} of {} has {free} free, and the check needs {}", m, needed.to_string());
+    let smaller = if free.0 > WAL_SEGMENT.0 { ", or use a smaller --load or --duration" } else { "" };
+    failed(reason, format!("free space on that disk{smaller}"))
 }
 
 /// Learners count too, because they also raise NOSPACE.

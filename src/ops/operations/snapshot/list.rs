@@ -15,7 +15,7 @@ use crate::model::cluster::change::ClusterChange;
 use crate::model::host::repair::{CopyKind, DataCopy};
 use crate::model::keys::KUBERNETES_ROOTS;
 use crate::model::{
-    Bytes, ClusterEvidence, ClusterId, ClusterView, KeyRecord, MemberState, MemberView, RecordMark,
+    Bytes, ClusterEvidence, ClusterId, ClusterView, KeyRecord, MemberState, MemberView, RecordMark, Revision,
 };
 use crate::ops::journal::history::{self, OperationHistory};
 use crate::os::mounts;
@@ -158,9 +158,17 @@ impl SnapshotLister {
 fn record_prefixes(view: &ClusterView) -> Vec<String> {
     let keys = view.members.iter().filter_map(|m| m.metrics.as_ref()?.keys).max();
     let size = view.members.iter().filter_map(MemberView::in_use).max();
-    let is_small = keys.map_or(size <= Some(MAX_SEARCHED_SIZE), |keys| keys <= MAX_SEARCHED_KEYS);
-    let api_services = KUBERNETES_ROOTS.map(|root| format!("{root}apiregistration.k8s.io/"));
-    api_services.into_iter().chain(is_small.then(String::new)).collect()
+    let is_small = match keys {
+        Some(keys) => keys <= MAX_SEARCHED_KEYS,
+        None => size.is_none_or(|size| size <= MAX_SEARCHED_SIZE),
+    };
+    let mut prefixes: Vec<_> =
+        KUBERNETES_ROOTS.iter().map(|root| format!("{root}apiregistration.k8s.io/")).collect();
+    if is_small {
+        // The empty prefix covers all keys.
+        prefixes.push(String::new());
+    }
+    prefixes
 }
 
 /// Returns the context that selects the cluster, or else its short name.
@@ -229,14 +237,7 @@ pub fn restore_candidates(
     let last = saved.iter().filter(|s| is_good(s, cluster, change)).max_by_key(|s| s.taken_at);
     let mut candidates = Vec::new();
     for snapshot in saved.iter().filter(|s| !s.is_damaged) {
-        let revision = match (&snapshot.hold, &snapshot.metadata) {
-            (Some(hold), _) if hold.cluster_id == Some(cluster) => hold.revision,
-            (_, Some(metadata)) if snapshot.is_held() && metadata.cluster_id == Some(cluster) => {
-                metadata.revision
-            }
-            (_, Some(metadata)) if Some(snapshot) == last => metadata.revision,
-            _ => continue,
-        };
+        let Some(revision) = candidate_revision(snapshot, cluster, last) else { continue };
         candidates.push(DataCopy {
             path: snapshot.path.clone(),
             revision,
@@ -254,15 +255,35 @@ pub fn restore_candidates(
     candidates
 }
 
+/// Returns the revision of a snapshot that is held for this cluster, or is its `last` good one.
+fn candidate_revision(
+    snapshot: &SavedSnapshot,
+    cluster: ClusterId,
+    last: Option<&SavedSnapshot>,
+) -> Option<Revision> {
+    if let Some(hold) = &snapshot.hold
+        && hold.cluster_id == Some(cluster)
+    {
+        return Some(hold.revision);
+    }
+    let metadata = snapshot.metadata.as_ref()?;
+    let is_held = snapshot.is_held() && metadata.cluster_id == Some(cluster);
+    if is_held || Some(snapshot) == last { Some(metadata.revision) } else { None }
+}
+
+/// Returns whether a snapshot is of this cluster, is verified, and is from before the `change`.
 fn is_good(s: &SavedSnapshot, cluster: ClusterId, change: Option<&ClusterChange>) -> bool {
     let Some(metadata) = &s.metadata else { return false };
     if metadata.cluster_id != Some(cluster) || !s.is_verified() {
         return false;
     }
     let Some(ClusterChange { before, after, .. }) = change else { return true };
+    if s.taken_at <= before.at {
+        return true;
+    }
     // The data was lost at an unknown time between the two records.
     // Only the revision tells on which side a snapshot is.
-    s.taken_at <= before.at || s.taken_at <= after.at && metadata.revision >= before.revision
+    s.taken_at <= after.at && metadata.revision >= before.revision
 }
 
 /// Returns the last snapshot of each cluster that this host saved, if it is not in `directory`.
@@ -287,7 +308,11 @@ pub fn last_snapshot<'a>(
     let file = journal.last_snapshot_file.as_deref();
     let is_elsewhere = file.is_none_or(|file| !is_in_directory(file, directory));
     let is_unique = !saved.iter().any(|s| s.is_of_other_cluster);
-    if is_elsewhere && is_unique { here.max(journal.last_snapshot.map(|at| (at, file))) } else { here }
+    if !is_elsewhere || !is_unique {
+        return here;
+    }
+    let elsewhere = journal.last_snapshot.map(|at| (at, file));
+    here.max(elsewhere)
 }
 
 #[cfg(test)]
