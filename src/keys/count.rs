@@ -56,7 +56,56 @@ pub async fn count_keys(member: &MemberReader, parent: &[u8]) -> Result<KeyCount
     })
 }
 
+/// The keys that [`count_level`] has counted so far.
+#[derive(Default)]
+struct PartialCounts {
+    groups: BTreeMap<KeyGroup, u64>,
+    /// Ranges whose keys are counted, but not yet by group.
+    mixed: Vec<(KeyRange, KeyPage)>,
+}
+
+impl PartialCounts {
+    fn add(&mut self, group: KeyGroup, keys: u64) {
+        *self.groups.entry(group).or_default() += keys;
+    }
+
+    fn add_range(&mut self, level: &KeyLevel, range: KeyRange, page: KeyPage) {
+        if page.count == 0 {
+            return;
+        }
+        if is_one_group(level, &range) {
+            self.add(level.group_of(&range.start), page.count);
+        } else {
+            self.mixed.push((range, page));
+        }
+    }
+
+    /// Returns `None` if no mixed range is left, or at the limit of groups.
+    /// The largest range comes first, so that the limit cannot hide a large group.
+    fn take_largest_mixed(&mut self) -> Option<(KeyRange, KeyPage)> {
+        if self.groups.len() >= MAX_GROUPS {
+            return None;
+        }
+        let largest = self.mixed.iter().position_max_by_key(|(_, page)| page.count)?;
+        Some(self.mixed.swap_remove(largest))
+    }
+
+    /// A range with more keys is divided. Near the limit, a smaller range can also hide the largest group.
+    fn max_range_keys(&self) -> u64 {
+        if self.groups.len() < MAX_GROUPS / 2 { LARGE_RANGE } else { LARGE_RANGE / 20 }
+    }
+
+    fn total(&self) -> u64 {
+        let in_groups: u64 = self.groups.values().sum();
+        let in_mixed: u64 = self.mixed.iter().map(|(_, page)| page.count).sum();
+        in_groups + in_mixed
+    }
+}
+
 /// Returns the groups and the total.
+///
+/// Each round takes the largest range that may have several groups. It counts the keys of its first page, and
+/// the rest of the last group on that page. The keys after that group are the new ranges of the next round.
 async fn count_level<F>(
     fetch: &impl Fn(KeyRange, u16) -> F,
     level: &KeyLevel,
@@ -64,9 +113,7 @@ async fn count_level<F>(
 where
     F: Future<Output = Result<KeyPage, EtcdError>>,
 {
-    let mut counts = BTreeMap::<KeyGroup, u64>::new();
-    // Ranges whose keys are counted, but not yet by group.
-    let mut mixed: Vec<(KeyRange, KeyPage)> = Vec::new();
+    let mut counts = PartialCounts::default();
     let mut new_ranges = first_ranges(&level.parent.path);
     loop {
         let pages = stream::iter(std::mem::take(&mut new_ranges)).map(|range| {
@@ -74,21 +121,12 @@ where
             async { page.await.map(|page| (range, page)) }
         });
         let pages: Vec<_> = pages.buffer_unordered(MAX_PARALLEL_REQUESTS).try_collect().await?;
-        for (range, page) in pages.into_iter().filter(|(_, page)| page.count > 0) {
-            if is_one_group(level, &range) {
-                *counts.entry(level.group_of(&range.start)).or_default() += page.count;
-            } else {
-                mixed.push((range, page));
-            }
+        for (range, page) in pages {
+            counts.add_range(level, range, page);
         }
-        if counts.len() >= MAX_GROUPS {
-            break;
-        }
-        // The largest range comes first, so that the limit cannot hide a large group.
-        let Some(largest) = mixed.iter().position_max_by_key(|(_, page)| page.count) else { break };
-        let (range, page) = mixed.swap_remove(largest);
+        let Some((range, page)) = counts.take_largest_mixed() else { break };
         for key in &page.first_keys {
-            *counts.entry(level.group_of(key)).or_default() += 1;
+            counts.add(level.group_of(key), 1);
         }
         let mut remaining = page.count.saturating_sub(page.first_keys.len() as u64);
         if remaining == 0 {
@@ -98,18 +136,16 @@ where
         let group = level.group_of(last);
         let end = group.end().min(range.end.clone());
         if group.is_prefix {
-            let rest = fetch(successor(last)..end.clone(), 0).await?.count;
-            *counts.entry(group).or_default() += rest;
-            remaining = remaining.saturating_sub(rest);
+            let rest_of_group = fetch(successor(last)..end.clone(), 0).await?.count;
+            counts.add(group, rest_of_group);
+            remaining = remaining.saturating_sub(rest_of_group);
         }
-        // Near the limit, a smaller range can also hide the largest group.
-        let max_keys = if counts.len() < MAX_GROUPS / 2 { LARGE_RANGE } else { LARGE_RANGE / 20 };
         // Needed even if nothing seems to remain: the group may have grown since the first request.
         let rest = end..range.end;
-        new_ranges = if remaining > max_keys { divide(&rest) } else { cut(&rest, []) };
+        new_ranges = if remaining > counts.max_range_keys() { divide(&rest) } else { cut(&rest, []) };
     }
-    let total = counts.values().chain(mixed.iter().map(|(_, page)| &page.count)).sum();
-    Ok((counts.into_iter().collect(), total))
+    let total = counts.total();
+    Ok((counts.groups.into_iter().collect(), total))
 }
 
 fn is_one_group(level: &KeyLevel, range: &KeyRange) -> bool {
@@ -133,15 +169,24 @@ fn divide(range: &KeyRange) -> Vec<KeyRange> {
     let mut inside = ends.filter(|(_, cut)| cut < end).take(MAX_CUTS).peekable();
     // All keys of the range have the same bytes before this position. Their next byte is divided in half.
     let position = inside.peek().map_or(start.len(), |(length, _)| *length) - 1;
-    let highest = match start[position] {
+    cut(range, inside.map(|(_, cut)| cut).chain([middle_key(range, position)]))
+}
+
+/// Returns a key whose byte at `position` is halfway from that of the start to the highest likely one.
+fn middle_key(range: &KeyRange, position: usize) -> Vec<u8> {
+    let common = &range.start[..position];
+    let lowest = range.start[position];
+    let mut highest: u8 = match lowest {
         digit if digit.is_ascii_digit() => b'9',
         ..=b'z' => b'z',
         _ => 0xff,
     };
-    let limit = end.strip_prefix(&start[..position]).and_then(|rest| rest.first().copied());
-    let middle = start[position].midpoint(limit.map_or(highest, |limit| limit.min(highest)));
-    let middle_key = [&start[..position], &[middle]].concat();
-    cut(range, inside.map(|(_, cut)| cut).chain([middle_key]))
+    if let Some(&[of_end, ..]) = range.end.strip_prefix(common) {
+        highest = highest.min(of_end);
+    }
+    let mut key = common.to_vec();
+    key.push(lowest.midpoint(highest));
+    key
 }
 
 /// Cuts outside of the range are ignored. An empty range has no parts.

@@ -3,6 +3,9 @@
 //! A watcher that reads too slowly makes the member buffer events and read them from its disk again.
 //! So at its limit the watch is closed, and a new one starts after a pause, at the current revision.
 //! If that happens again, the writes before a pause are the sample for the revisions during it.
+//!
+//! Example: a pause skips 900 revisions. If the next sample has writes and also ends in a pause, it stands
+//! for the revisions of both pauses. Otherwise the 900 revisions count as missed.
 
 use std::time::Duration;
 
@@ -79,23 +82,24 @@ impl WriteWatcher {
         let watch = if let Some(stream) = stream {
             OpenWatch { member, stream, revision: end, follows_pause: false }
         } else {
-            let millis = sample.cost * 1_000 / BYTES_PER_SECOND + fastrand::u64(..MAX_JITTER_MS);
-            sleep_until(started_at + Duration::from_millis(millis)).await;
+            sleep_until(started_at + time_until_next_watch(sample.cost)).await;
             OpenWatch { follows_pause: true, ..self.start_watch(member).await? }
         };
 
-        let mut skipped = revisions_between(end, watch.revision);
-        let earlier = std::mem::take(&mut self.undecided);
-        if follows_pause && watch.follows_pause && !sample.writes.is_empty() {
-            skipped += earlier;
+        let skipped = revisions_between(end, watch.revision);
+        let has_load_lasted = follows_pause && watch.follows_pause && !sample.writes.is_empty();
+        let mut estimated = 0;
+        if has_load_lasted {
+            estimated = self.undecided + skipped;
+            self.undecided = 0;
         } else {
             // One burst says nothing about the writes after it.
-            tally.missed += earlier;
-            self.undecided = std::mem::take(&mut skipped);
+            tally.missed += self.undecided;
+            self.undecided = skipped;
         }
-        tally.is_sample = skipped > 0 || self.undecided > 0;
+        tally.is_sample = estimated > 0 || self.undecided > 0;
         tally.missed += u64::from(sample.is_cut);
-        add_sample(&mut tally, &sample, revisions_between(start, end), skipped);
+        add_sample(&mut tally, &sample, revisions_between(start, end), estimated);
         tally.span = since.elapsed();
         self.position = Some((since + tally.span, watch.revision));
         self.watch = Some(watch);
@@ -114,6 +118,12 @@ impl WriteWatcher {
         let (stream, revision) = watch.map_err(|e| member.error(e))?;
         Ok(OpenWatch { member, stream, revision, follows_pause: false })
     }
+}
+
+/// Returns how long a sample and its pause must take together, so that the member sends no more than
+/// [`BYTES_PER_SECOND`].
+fn time_until_next_watch(cost: u64) -> Duration {
+    Duration::from_millis(cost * 1_000 / BYTES_PER_SECOND + fastrand::u64(..MAX_JITTER_MS))
 }
 
 fn revisions_between(from: Revision, to: Revision) -> u64 {

@@ -228,16 +228,30 @@ fn etcd_container(pod: &Value) -> Option<&Value> {
 /// Returns a setting of etcd from the command line, which may be a shell script, or from the environment.
 /// As in Kubernetes, `$(NAME)` stands for a variable.
 fn setting(container: &Value, name: &str) -> Option<String> {
-    let variables =
-        items(&container["env"]).iter().filter_map(|v| Some((text(&v["name"]), v["value"].as_str()?)));
+    let variables = literal_variables(container);
+    let own_variable = format!("ETCD_{}", name.to_uppercase().replace('-', "_"));
+    let of_variable = variables.iter().find(|(other, _)| *other == own_variable).map(|(_, value)| *value);
+    let mut value = flag_value(container, name).or(of_variable)?.to_owned();
+    for (other, replacement) in variables {
+        value = value.replace(&format!("$({other})"), replacement);
+    }
+    Some(value)
+}
+
+/// Returns the name and the value of each variable that has a `value` in the manifest.
+fn literal_variables(container: &Value) -> Vec<(&str, &str)> {
+    let variables = items(&container["env"]).iter();
+    variables.filter_map(|v| Some((text(&v["name"]), v["value"].as_str()?))).collect()
+}
+
+/// Returns the word after the first `--name`.
+fn flag_value<'a>(container: &'a Value, name: &str) -> Option<&'a str> {
     let line = items(&container["command"]).iter().chain(items(&container["args"]));
     let mut words = line
         .flat_map(|word| text(word).split([' ', '\t', '\n', '=', '"', '\'']))
         .filter(|word| !word.is_empty());
-    let own_variable = format!("ETCD_{}", name.to_uppercase().replace('-', "_"));
-    let of_flag = words.find(|word| word.strip_prefix("--") == Some(name)).and_then(|_| words.next());
-    let value = of_flag.or_else(|| Some(variables.clone().find(|(name, _)| *name == own_variable)?.1))?;
-    Some(variables.fold(value.to_owned(), |value, (name, text)| value.replace(&format!("$({name})"), text)))
+    words.find(|word| word.strip_prefix("--") == Some(name))?;
+    words.next()
 }
 
 pub(super) fn main_container(pod: &Value) -> &Value {
@@ -268,27 +282,51 @@ fn debug_mount(container: &Value, directory: &str) -> Option<(Value, String)> {
     Some((json!({"name": mount["name"], "mountPath": root}), quoted_path(&path)))
 }
 
+/// How a debug container reaches the WAL and the `member` directory of etcd.
+struct DebugAccess {
+    /// See [`Installation::mounts`].
+    mounts: String,
+    /// See [`Installation::directories`].
+    directories: String,
+}
+
+/// Returns `None` if the data directory is unknown, or if a debug container cannot mount a directory.
+fn debug_access(container: &Value) -> Option<DebugAccess> {
+    let member_directory = format!("{}/member", setting(container, "data-dir")?);
+    let mut mounts: Vec<Value> = Vec::new();
+    let mut paths: Vec<String> = Vec::new();
+    for directory in setting(container, "wal-dir").into_iter().chain([member_directory]) {
+        let (mount, path) = debug_mount(container, &directory)?;
+        if !mounts.contains(&mount) {
+            mounts.push(mount);
+        }
+        paths.push(path);
+    }
+    let mut custom = json!({"volumeMounts": mounts});
+    if let Some(user) = container.get("securityContext") {
+        custom["securityContext"] = user.clone();
+    }
+    Some(DebugAccess { mounts: custom.to_string(), directories: paths.join(" ") })
+}
+
 fn read_installation(pod: &Value) -> Installation {
     let container = main_container(pod);
-    let found = setting(container, "data-dir").and_then(|data| {
-        let directories = setting(container, "wal-dir").into_iter().chain([format!("{data}/member")]);
-        directories.map(|directory| debug_mount(container, &directory)).collect::<Option<(Vec<_>, Vec<_>)>>()
-    });
-    let (mounts, directories) = found.unzip();
-    let mounts = mounts.map(|mounts| {
-        let mut custom = json!({"volumeMounts": mounts.into_iter().dedup().collect_vec()});
-        if let Some(user) = container.get("securityContext") {
-            custom["securityContext"] = user.clone();
-        }
-        custom.to_string()
-    });
-    Installation {
+    let mut installation = Installation {
         container: Some(text(&container["name"]).to_owned()),
         stateful_set: group_of(pod).map(str::to_owned),
-        mounts,
-        directories: directories.map(|directories| directories.join(" ")),
         ..Installation::default()
+    };
+    if let Some(access) = debug_access(container) {
+        installation.mounts = Some(access.mounts);
+        installation.directories = Some(access.directories);
     }
+    installation
+}
+
+/// Returns the first port that has `client` in its name.
+fn named_client_port(container: &Value) -> Option<u16> {
+    let port = items(&container["ports"]).iter().find(|port| text(&port["name"]).contains("client"))?;
+    port["containerPort"].as_u64()?.try_into().ok()
 }
 
 fn read_pod(pod: &Value) -> EtcdPod {
@@ -296,8 +334,7 @@ fn read_pod(pod: &Value) -> EtcdPod {
     let urls = setting(container, "listen-client-urls").unwrap_or_default();
     let url = urls.split(',').next().unwrap_or_default();
     let url_port = url.rsplit(':').next().and_then(|port| port.parse().ok());
-    let named_port = items(&container["ports"]).iter().find(|port| text(&port["name"]).contains("client"));
-    let named_port = named_port.and_then(|port| port["containerPort"].as_u64()?.try_into().ok());
+    let named_port = named_client_port(container);
     let has_tls = url.starts_with("https://");
     let files = [("cacert", "trusted-ca-file"), ("cert", "cert-file"), ("key", "key-file")].into_iter();
     let files = files.filter_map(|(flag, name)| Some((flag, setting(container, name)?)));

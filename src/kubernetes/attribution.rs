@@ -77,27 +77,10 @@ fn proven_writer(previous: PreviousValue<'_>, value: &[u8], after: &[FieldManage
     if before.len().max(after.len()) > MAX_ENTRIES {
         return None;
     }
-    let name = find_writer(&before, after, || owners_of_changes(old_value?, value))?;
-    let mut others = before.iter().filter(|old| old.name != name);
-    let is_takeover = others.any(|old| !after.iter().any(|m| m.is_same_entry(old) && m.fields == old.fields));
-    Some(Attribution::Writer { name, is_takeover })
-}
-
-fn is_client(entry: &FieldManager) -> bool {
-    !entry.name.is_empty() && !SERVER_ENTRIES.contains(&entry.name.raw())
-}
-
-/// `owners` decodes both objects, so it is only called if the entries do not show the writer.
-fn find_writer(
-    before: &[FieldManager],
-    after: &[FieldManager],
-    owners: impl FnOnce() -> Option<Vec<usize>>,
-) -> Option<UntrustedText> {
-    let renewed =
-        after.iter().filter(|m| !before.iter().any(|old| old.is_same_entry(m) && old.time >= m.time));
-    let mut entries = renewed.filter(|m| is_client(m)).collect_vec();
+    let mut entries = after.iter().filter(|m| is_client(m) && is_renewed(m, &before)).collect_vec();
     if entries.is_empty() {
-        let owners = owners()?;
+        // This decodes both objects, so it comes second.
+        let owners = owners_of_changes(old_value?, value)?;
         entries = after.iter().filter(|m| owners.contains(&m.position)).collect();
     }
     // An older entry was copied, as in a restore, or a webhook has changed its field.
@@ -105,7 +88,23 @@ fn find_writer(
     if !entries.iter().any(|m| is_client(m) && (m.time.is_none() || m.time == newest)) {
         return None;
     }
-    entries.iter().map(|m| &m.name).all_equal_value().ok().cloned()
+    let name = entries.iter().map(|m| &m.name).all_equal_value().ok().cloned()?;
+    let is_takeover = before.iter().any(|old| old.name != name && !has_same_fields(old, after));
+    Some(Attribution::Writer { name, is_takeover })
+}
+
+fn is_client(entry: &FieldManager) -> bool {
+    !entry.name.is_empty() && !SERVER_ENTRIES.contains(&entry.name.raw())
+}
+
+/// Returns whether the write has added the entry, or has given it a later time.
+fn is_renewed(entry: &FieldManager, before: &[FieldManager]) -> bool {
+    !before.iter().any(|old| old.is_same_entry(entry) && old.time >= entry.time)
+}
+
+/// Returns whether the entry still exists after the write, and owns the same fields.
+fn has_same_fields(old: &FieldManager, after: &[FieldManager]) -> bool {
+    after.iter().any(|entry| entry.is_same_entry(old) && entry.fields == old.fields)
 }
 
 /// Returns the positions of the entries that own a changed field, or `None` if etcdtop cannot read the
@@ -131,11 +130,15 @@ fn owns_change(fields: &Value, all: &[&Value], old: &Value, new: &Value) -> bool
         // Then a change of an item says nothing about that entry.
         return !new.is_object() && all.iter().all(|fields| parts(fields).next().is_none());
     }
-    parts(fields).any(|(step, fields)| {
-        let all = all.iter().filter_map(|fields| fields.get(step)).collect_vec();
-        let values = select(old, step).zip(select(new, step));
-        values.is_some_and(|(old, new)| owns_change(fields, &all, old, new))
-    })
+    for (step, inner_fields) in parts(fields) {
+        let Some(inner_old) = select(old, step) else { continue };
+        let Some(inner_new) = select(new, step) else { continue };
+        let inner_all = all.iter().filter_map(|fields| fields.get(step)).collect_vec();
+        if owns_change(inner_fields, &inner_all, inner_old, inner_new) {
+            return true;
+        }
+    }
+    false
 }
 
 /// The name `.` stands for the map or the item itself.

@@ -139,6 +139,7 @@ async fn observe_history(member: ObservedMember, diagram: DiagramSender) {
         if let Ok(mut history) =
             async { member.connect().await?.key_history(COLOR_KEY.as_bytes(), LIMIT).await }.await
         {
+            // The changes that the member no longer has come first.
             known.retain(|change| !history.changes.contains(change));
             let removed = known.len();
             known.append(&mut history.changes);
@@ -201,13 +202,20 @@ async fn observe_leases(members: ObservedMembers, diagram: DiagramSender) {
             Some(LeaseView { remaining: None, .. }) => continue,
             found => found.and_then(|lease| lease.remaining),
         };
-        let refill = previous.zip(remaining).filter(|(before, after)| after > before);
+        let previous_remaining = previous;
         previous = if is_renewed { None } else { remaining };
         diagram.change(|diagram| {
             if let Diagram::Leases(leases) = diagram {
                 leases.list = list;
                 leases.lock_remaining = remaining;
-                leases.refill = if is_renewed { None } else { refill.or(leases.refill) };
+                if is_renewed {
+                    leases.refill = None;
+                } else if let Some(before) = previous_remaining
+                    && let Some(after) = remaining
+                    && after > before
+                {
+                    leases.refill = Some((before, after));
+                }
             }
         });
     }
@@ -218,10 +226,16 @@ const MAP_PARTS: usize = 240;
 /// Number of maps that fit on a screen of 24 rows.
 const MAX_MAPS: usize = 4;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct FileVersion {
+    inode: u64,
+    /// The newest transaction in the file.
+    transaction: u64,
+}
+
 #[derive(Clone, Copy)]
 struct FileState {
-    inode: u64,
-    transaction: u64,
+    version: FileVersion,
     compact_revision: Revision,
     live_keys: u64,
 }
@@ -233,11 +247,17 @@ async fn observe_pages(member: ObservedMember, diagram: DiagramSender) {
     loop {
         let db = member.db.clone();
         if let Ok(Some((state, mut map))) = spawn_blocking(move || read_page_map(&db, last)).await {
-            // Without a new stage, the newest map follows the file.
-            let stage = last.and_then(|last| next_stage(last, state)).or_else(|| Some(maps.pop()?.stage));
-            map.stage = stage.unwrap_or(FileStage::Start);
+            if let Some(before) = last
+                && let Some(stage) = next_stage(before, state)
+            {
+                map.stage = stage;
+            } else if let Some(newest) = maps.pop() {
+                // Without a new stage, the newest map follows the file.
+                map.stage = newest.stage;
+            }
             maps.push(map);
             if maps.len() > MAX_MAPS {
+                // The map of the start stays.
                 maps.remove(1);
             }
             last = Some(state);
@@ -248,7 +268,7 @@ async fn observe_pages(member: ObservedMember, diagram: DiagramSender) {
 }
 
 fn next_stage(before: FileState, now: FileState) -> Option<FileStage> {
-    if now.inode != before.inode {
+    if now.version.inode != before.version.inode {
         // A defragmentation writes a new file.
         Some(FileStage::Defragmented)
     } else if now.compact_revision != before.compact_revision {
@@ -263,32 +283,27 @@ fn next_stage(before: FileState, now: FileState) -> Option<FileStage> {
 
 /// Returns `None` if the file has not changed, or if the member changed it during the read.
 fn read_page_map(db: &Path, last: Option<FileState>) -> Option<(FileState, FileMap)> {
-    let ((inode, transaction), file) = open_db(db)?;
-    if last.is_some_and(|last| (last.inode, last.transaction) == (inode, transaction)) {
+    let (version, file) = open_db(db)?;
+    if last.is_some_and(|last| last.version == version) {
         return None;
     }
     let contents = inspect(&file).ok()?;
-    let state = FileState {
-        inode,
-        transaction,
-        compact_revision: compact_revision(&file),
-        live_keys: contents.live_keys,
-    };
+    let state =
+        FileState { version, compact_revision: compact_revision(&file), live_keys: contents.live_keys };
     let parts = contents.map.in_cells(MAP_PARTS).iter().map(percent_in_use).collect();
     let map = FileMap { stage: FileStage::Start, size: contents.size, in_use: contents.in_use, parts };
-    let has_changed = open_db(db)?.0 != (inode, transaction);
-    if has_changed { None } else { Some((state, map)) }
+    let (version_after_read, _) = open_db(db)?;
+    if version_after_read == version { Some((state, map)) } else { None }
 }
 
 fn percent_in_use(part: &PageMapSlot) -> u8 {
     u8::try_from(((part.pages() - part.free) * 100).div_ceil(part.pages().max(1))).unwrap_or(100)
 }
 
-/// Returns the file with its inode and its newest transaction.
-fn open_db(db: &Path) -> Option<((u64, u64), Snapshot)> {
+fn open_db(db: &Path) -> Option<(FileVersion, Snapshot)> {
     let inode = fs::metadata(db).ok()?.ino();
     let file = Snapshot::open(db).ok()?;
-    Some(((inode, file.meta().txid), file))
+    Some((FileVersion { inode, transaction: file.meta().txid }, file))
 }
 
 /// Asks two members for the same key in three ways.

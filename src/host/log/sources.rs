@@ -55,7 +55,8 @@ pub(crate) fn read_setup_log(host: &HostFiles, setup: &EtcdSetup) -> Option<LogR
     }
     let layout = setup.kind.layout();
     let of_pod = layout.pod_logs.and_then(|prefix| pod_log(host, prefix));
-    if layout.static_pod.is_some() || of_pod.as_ref().is_some_and(|log| log.exit_error.is_some()) {
+    let has_pod_failed = of_pod.as_ref().is_some_and(|log| log.exit_error.is_some());
+    if layout.static_pod.is_some() || has_pod_failed {
         return of_pod;
     }
     of_pod.into_iter().chain(service_log(host, setup)).max_by_key(|log| log.last_line_at)
@@ -66,7 +67,8 @@ pub(super) fn files_of_pod(host: &HostFiles, prefix: &str) -> Vec<(u64, PathBuf)
     let pods =
         responding_entries(&host.path(POD_LOG_DIRECTORY)).filter(|pod| file_name(pod).starts_with(prefix));
     let directories = pods.map(|pod| pod.join("etcd")).filter(|path| path.is_dir());
-    directories.max_by_key(|path| modified_at(path)).map(|path| pod_log_files(&path)).unwrap_or_default()
+    let Some(newest) = directories.max_by_key(|path| modified_at(path)) else { return Vec::new() };
+    pod_log_files(&newest)
 }
 
 fn pod_log(host: &HostFiles, prefix: &str) -> Option<LogReport> {
@@ -79,25 +81,43 @@ fn pod_log(host: &HostFiles, prefix: &str) -> Option<LogReport> {
 
 /// Uses the log with the newest line, because files of an earlier setup may still exist.
 fn service_log(host: &HostFiles, setup: &EtcdSetup) -> Option<LogReport> {
-    let (settings, layout) = (&setup.settings, setup.kind.layout());
-    let outputs = settings.list("log-outputs", "").filter(|o| o.starts_with('/'));
-    let files = outputs.chain(layout.log_files.iter().copied()).map(|file| host.path(file));
-    let files = files.filter_map(|file| Some((file.display().to_string(), read_log_file(&file).ok()?)));
-    let journal =
-        setup.installation().journal_unit().and_then(|unit| journal(&[&format!("--unit={unit}.service")]));
-    let output = setup.output.as_ref().and_then(|(file, owner)| {
-        mounts::check(file).ok()?;
-        PathRule::Named.check_existing(file).ok()?;
-        Some((file.display().to_string(), read_end(file, MAX_READ, Some(*owner)).ok()?))
-    });
-    let logs = files.chain(output).chain(journal.map(|log| ("journald".into(), log)));
-    let reports = logs.filter_map(|(source, log)| {
-        let mut summary = LogSummary::in_zone(TimeZone::system());
-        summary.unit.clone_from(&setup.unit);
-        summary.report_text(&source, &log)
-    });
-    let of_container = if layout.launcher.is_none() { container_log(host, setup) } else { None };
-    reports.chain(of_container).max_by_key(|report| report.last_line_at)
+    let layout = setup.kind.layout();
+    let mut reports = Vec::new();
+    let outputs = setup.settings.list("log-outputs", "").filter(|output| output.starts_with('/'));
+    for file in outputs.chain(layout.log_files.iter().copied()) {
+        let path = host.path(file);
+        if let Ok(log) = read_log_file(&path) {
+            reports.extend(summarize(setup, &path.display().to_string(), &log));
+        }
+    }
+    reports.extend(standard_error_log(setup));
+    reports.extend(journal_log(setup));
+    if layout.launcher.is_none() {
+        reports.extend(container_log(host, setup));
+    }
+    reports.into_iter().max_by_key(|report| report.last_line_at)
+}
+
+/// Reads the file to which a plain process writes its standard error.
+fn standard_error_log(setup: &EtcdSetup) -> Option<LogReport> {
+    let (file, owner) = setup.output.as_ref()?;
+    mounts::check(file).ok()?;
+    PathRule::Named.check_existing(file).ok()?;
+    let log = read_end(file, MAX_READ, Some(*owner)).ok()?;
+    summarize(setup, &file.display().to_string(), &log)
+}
+
+fn journal_log(setup: &EtcdSetup) -> Option<LogReport> {
+    let installation = setup.installation();
+    let unit = installation.journal_unit()?;
+    let log = journal(&[&format!("--unit={unit}.service")])?;
+    summarize(setup, "journald", &log)
+}
+
+fn summarize(setup: &EtcdSetup, source: &str, log: &str) -> Option<LogReport> {
+    let mut summary = LogSummary::in_zone(TimeZone::system());
+    summary.unit.clone_from(&setup.unit);
+    summary.report_text(source, log)
 }
 
 /// Returns the log of a container that runs with stored settings, as with kubespray.

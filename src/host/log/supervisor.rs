@@ -51,6 +51,13 @@ enum ErrorRank {
     Fatal,
 }
 
+struct FoundError {
+    rank: ErrorRank,
+    text: UntrustedText,
+    /// `None` for the journal.
+    file: Option<&'static str>,
+}
+
 /// Returns `None` if systemd does not run, or does not start this kind.
 pub(crate) fn read_supervisor(
     host: &HostFiles,
@@ -63,28 +70,44 @@ pub(crate) fn read_supervisor(
     let output = command.env_clear().args(["is-active", unit]).output().ok()?;
     let state = String::from_utf8_lossy(&output.stdout).trim().parse().ok()?;
     let mut report = SupervisorReport { unit: unit.into(), state, errors: Vec::new(), file: None };
-    let period = if report.is_started() {
-        format!("--since=-{}s", MAX_START_ERROR_AGE.as_secs())
-    } else {
-        "--boot".into()
-    };
-    let filter = [&format!("--unit={unit}.service"), period.as_str()];
-    let of_unit = journal_errors(&journal(&filter).unwrap_or_default(), state);
-    let mut errors = of_unit.into_iter().map(|error| (error, None)).collect_vec();
-    for file in files {
+    let mut errors = Vec::new();
+    for (rank, text) in journal_errors(&read_journal(&report), state) {
+        errors.push(FoundError { rank, text, file: None });
+    }
+    for &file in files {
         let path = host.path(file);
         if report.is_started()
             && modified_at(&path).is_some_and(|at| time_between(at, now) < MAX_START_ERROR_AGE)
         {
             let log = read_log_file(&path).unwrap_or_default();
-            errors.extend(file_errors(&log, state).into_iter().map(|error| (error, Some(*file))));
+            for (rank, text) in file_errors(&log, state) {
+                errors.push(FoundError { rank, text, file: Some(file) });
+            }
         }
     }
-    errors.sort_by_key(|((rank, _), _)| *rank);
-    report.file = errors.last().and_then(|(_, file)| file.map(Into::into));
-    let newest = errors.into_iter().rev().map(|(error, _)| error).dedup_by(|a, b| a.0 == b.0);
-    report.errors = newest.take(2).map(|(_, text)| text).collect();
+    keep_most_likely(&mut errors);
+    report.file = errors.first().and_then(|error| error.file).map(Into::into);
+    report.errors = errors.into_iter().map(|error| error.text).collect();
     Some(report)
+}
+
+/// Reads the last minutes of a started unit, and the whole boot of any other unit.
+fn read_journal(report: &SupervisorReport) -> String {
+    let period = if report.is_started() {
+        format!("--since=-{}s", MAX_START_ERROR_AGE.as_secs())
+    } else {
+        "--boot".into()
+    };
+    let unit = format!("--unit={}.service", report.unit);
+    journal(&[unit.as_str(), period.as_str()]).unwrap_or_default()
+}
+
+/// Keeps the last error of each of the two highest ranks, with the higher rank first.
+fn keep_most_likely(errors: &mut Vec<FoundError>) {
+    errors.sort_by_key(|error| error.rank);
+    errors.reverse();
+    errors.dedup_by_key(|error| error.rank);
+    errors.truncate(2);
 }
 
 /// Returns the errors of the last process that has any. Only the format of Kubernetes has a process id.
@@ -108,23 +131,36 @@ fn journal_errors(log: &str, state: UnitState) -> Vec<(ErrorRank, UntrustedText)
             if state != UnitState::Inactive {
                 errors.extend(error_of_program(text, state));
             }
-        } else if text.starts_with("Stopped ") && !before.contains(" restart") {
+        } else if is_stop_by_user(text, before) {
             errors.clear();
             of_earlier_run.clear();
-        } else if !errors.is_empty() && BETWEEN_RUNS.iter().any(|words| text.contains(words)) {
+        } else if !errors.is_empty() && contains_any(text, &BETWEEN_RUNS) {
             of_earlier_run = std::mem::take(&mut errors);
         } else if text.contains("rocess exited, code=") && state != UnitState::Inactive {
-            // A script, or a program that cannot parse its flags, writes no level.
-            if !before.is_empty() && !before.starts_with(['{', ' ']) && !has_level(before) {
+            if is_plain_output(before) {
                 errors.push((ErrorRank::Other, safe_text(before)));
             }
             errors.push((ErrorRank::ExitStatus, safe_text(text)));
-        } else if START_FAILURES.iter().any(|words| text.contains(words)) {
+        } else if contains_any(text, &START_FAILURES) {
             errors.push((ErrorRank::Fatal, safe_text(text)));
         }
         before = if text.starts_with("Start") { "" } else { text };
     }
     if errors.is_empty() { of_earlier_run } else { errors }
+}
+
+/// systemd also logs `Stopped` when it restarts the unit. `before` is the previous line.
+fn is_stop_by_user(text: &str, before: &str) -> bool {
+    text.starts_with("Stopped ") && !before.contains(" restart")
+}
+
+/// A script, or a program that cannot parse its flags, writes no level.
+fn is_plain_output(line: &str) -> bool {
+    !line.is_empty() && !line.starts_with(['{', ' ']) && !has_level(line)
+}
+
+fn contains_any(text: &str, parts: &[&str]) -> bool {
+    parts.iter().any(|part| text.contains(part))
 }
 
 fn has_level(line: &str) -> bool {
@@ -150,7 +186,7 @@ fn error_of_program(line: &str, state: UnitState) -> Option<(ErrorRank, Untruste
         }
         None => split_klog(line)?,
     };
-    if RESULTS.iter().any(|words| text.contains(words)) && !text.contains("image") {
+    if contains_any(text, &RESULTS) && !text.contains("image") {
         return None;
     }
     let rank = match level {

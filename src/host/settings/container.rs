@@ -31,13 +31,20 @@ pub(crate) struct Container {
 /// `mkdir /etcd && ...`.
 fn starts_server(words: &[String], index: usize) -> bool {
     let word = &words[index];
-    let is_etcd = !word.contains('=') && Path::new(word).ends_with("etcd");
-    let is_value = words[..index]
-        .last()
-        .is_some_and(|flag| flag.starts_with("--") && flag != "--" && !flag.contains('='));
-    let has_server_flags =
-        words.get(index + 1).is_none_or(|next| next.starts_with('-') && next != "--version");
-    word == BITNAMI_SCRIPT || is_etcd && !is_value && has_server_flags
+    if word == BITNAMI_SCRIPT {
+        return true;
+    }
+    if word.contains('=') || !Path::new(word).ends_with("etcd") {
+        return false;
+    }
+    if index > 0 && expects_value(&words[index - 1]) {
+        return false;
+    }
+    words.get(index + 1).is_none_or(|next| next.starts_with('-') && next != "--version")
+}
+
+fn expects_value(word: &str) -> bool {
+    word.starts_with("--") && word != "--" && !word.contains('=')
 }
 
 impl Container {
@@ -53,12 +60,17 @@ impl Container {
     /// After a crash, the files of Docker still name the former process.
     /// With `live-restore`, that process still runs.
     pub(crate) fn with_stopped_engine(mut self, host: &HostFiles) -> Self {
-        let cgroups = self.pid().and_then(|pid| host.read(format!("/proc/{pid}/cgroup")).ok());
-        if !cgroups.zip(self.id()).is_some_and(|(cgroups, id)| cgroups.contains(id)) {
+        if !self.has_running_process(host) {
             self.json["State"] = serde_json::json!({"StartedAt": self.json["State"]["StartedAt"]});
             self.is_engine_stopped = true;
         }
         self
+    }
+
+    fn has_running_process(&self, host: &HostFiles) -> bool {
+        let Some(pid) = self.pid() else { return false };
+        let Some(id) = self.id() else { return false };
+        host.read(format!("/proc/{pid}/cgroup")).is_ok_and(|cgroups| cgroups.contains(id))
     }
 
     /// The files of Docker have the second spelling.
@@ -131,13 +143,21 @@ impl Container {
         labels.iter().flat_map(|label| self.compose_files(label, directory.as_ref())).map_into().collect()
     }
 
+    /// Returns the program with its arguments. For `sh -c SCRIPT`, it returns the words of the script.
+    fn command_line(&self, variables: &Variables) -> Option<Vec<String>> {
+        let mut words = vec![as_text(&self.json["Path"])];
+        words.extend(items(&self.json["Args"]).map(as_text));
+        if let Some(option) = words.iter().position(|word| word == "-c" || word == "-ec")
+            && let Some(script) = words.get(option + 1)
+        {
+            return shell_words::split(&expand(script, "${", '}', variables)).ok();
+        }
+        Some(words)
+    }
+
     fn read_settings(&self, host: &HostFiles) -> Option<EtcdSettings> {
         let variables = self.environment();
-        let mut words =
-            [&self.json["Path"]].into_iter().chain(items(&self.json["Args"])).map(as_text).collect_vec();
-        if let Some(script) = words.iter().skip_while(|word| !["-c", "-ec"].contains(&word.as_str())).nth(1) {
-            words = shell_words::split(&expand(script, "${", '}', &variables)).ok()?;
-        }
+        let words = self.command_line(&variables)?;
         let start = (0..words.len()).find(|i| starts_server(&words, *i))?;
         let (program, args) = words[start..].split_first()?;
         let settings = EtcdSettings::resolve(args, &variables, |file| {
@@ -230,11 +250,17 @@ impl Container {
 
     /// Returns whether a name in a peer URL means the same in both containers.
     pub(crate) fn is_beside(&self, other: &Self) -> bool {
-        self.engine == other.engine
-            && self.compose_label("project") == other.compose_label("project")
-            && (self.name() == other.name()
-                || self.has_host_network() && other.has_host_network()
-                || self.networks().any(|(name, _)| other.networks().any(|(other, _)| name == other)))
+        if self.engine != other.engine || self.compose_label("project") != other.compose_label("project") {
+            return false;
+        }
+        self.name() == other.name() || self.shares_network_with(other)
+    }
+
+    fn shares_network_with(&self, other: &Self) -> bool {
+        if self.has_host_network() && other.has_host_network() {
+            return true;
+        }
+        self.networks().any(|(name, _)| other.networks().any(|(other_name, _)| name == other_name))
     }
 
     /// Returns the client URLs for this host, those of published ports first.
@@ -261,12 +287,22 @@ impl Container {
         if self.has_host_network() {
             return vec![(host.into(), port.to_string())];
         }
-        let lists = [&self.json["NetworkSettings"]["Ports"], &self.json["HostConfig"]["PortBindings"]];
-        let bindings = lists.into_iter().flat_map(|ports| items(&ports[format!("{port}/tcp")]));
-        let published = bindings.map(|binding| (as_text(&binding["HostIp"]), as_text(&binding["HostPort"])));
-        let own = self.networks().map(|(_, network)| (as_text(&network["IPAddress"]), port.to_string()));
-        let own = own.filter(|(host, _)| !host.is_empty() && self.is_active());
-        published.filter(|(_, port)| !port.is_empty()).chain(own).collect()
+        let mut addresses = Vec::new();
+        for ports in [&self.json["NetworkSettings"]["Ports"], &self.json["HostConfig"]["PortBindings"]] {
+            for binding in items(&ports[format!("{port}/tcp")]) {
+                let host_port = as_text(&binding["HostPort"]);
+                if !host_port.is_empty() {
+                    addresses.push((as_text(&binding["HostIp"]), host_port));
+                }
+            }
+        }
+        for (_, network) in self.networks() {
+            let own_ip = as_text(&network["IPAddress"]);
+            if self.is_active() && !own_ip.is_empty() {
+                addresses.push((own_ip, port.to_string()));
+            }
+        }
+        addresses
     }
 
     pub(crate) fn client_url(&self) -> Option<Endpoint> {

@@ -63,14 +63,20 @@ impl EtcdSettings {
         let Some(path) = settings.get("config-file").map(Path::new) else { return Ok(settings) };
         let mut of_file =
             Self::from_config_file(path, &read(path).map_err(SettingsError::unreadable(path))?)?;
-        // The unit of a package has defaults, which the file is meant to replace.
         for name in table::names() {
             let Some(value) = settings.get(name) else { continue };
-            if of_file.get(name).is_none_or(|used| used != value && !["name", "data-dir"].contains(&name)) {
+            if of_file.ignores(name, value) {
                 of_file.ignored.push((IgnoreReason::ConfigFile, name));
             }
         }
         Ok(of_file)
+    }
+
+    /// Returns whether this config file drops or contradicts the value of a flag or a variable.
+    fn ignores(&self, name: &str, value: &str) -> bool {
+        let Some(used) = self.get(name) else { return true };
+        // The unit of a package has defaults for these two, which the file is meant to replace.
+        used != value && !["name", "data-dir"].contains(&name)
     }
 
     pub(crate) fn from_config_file(path: &Path, text: &str) -> Result<Self, SettingsError> {
@@ -119,11 +125,7 @@ impl EtcdSettings {
 
     /// Returns the settings that the user has written and etcd does not use, grouped by the reason.
     pub(crate) fn ignored(&self) -> impl Iterator<Item = (IgnoreReason, &'static str)> {
-        let unknown =
-            self.values.keys().filter(|name| name.len() < 64 && !table::names().any(|known| known == *name));
-        let meant = unknown.filter_map(|name| {
-            table::compared_names().find(|known| strsim::osa_distance(known, &name.replace('_', "-")) <= 1)
-        });
+        let meant = self.values.keys().filter_map(|name| corrected_name(name));
         let misspelled = meant.filter(|name| self.get(name).is_none());
         self.ignored.iter().copied().chain(misspelled.map(|name| (IgnoreReason::Misspelled, name)))
     }
@@ -170,6 +172,15 @@ impl EtcdSettings {
     }
 }
 
+/// Returns the setting that an unknown name means. The name can have `_` for `-`, and one typing error.
+fn corrected_name(name: &str) -> Option<&'static str> {
+    if name.len() >= 64 || table::names().any(|known| known == name) {
+        return None;
+    }
+    let with_dashes = name.replace('_', "-");
+    table::compared_names().find(|known| strsim::osa_distance(known, &with_dashes) <= 1)
+}
+
 /// Reads the flags of a Go program. The names have no dashes, and the last value of a flag wins.
 pub(crate) fn parse_flags(args: &[String]) -> BTreeMap<String, String> {
     let mut flags = BTreeMap::new();
@@ -188,13 +199,19 @@ pub(crate) fn parse_flags(args: &[String]) -> BTreeMap<String, String> {
 /// Replaces references such as `${NAME}` in one pass. A reference to an unknown variable stays as it is.
 pub(super) fn expand(text: &str, open: &str, close: char, variables: &Variables) -> String {
     let mut parts = text.split(open);
-    let start = parts.next().unwrap_or_default().to_owned();
-    parts.fold(start, |out, part| {
-        match part.split_once(close).and_then(|(name, rest)| Some((variables.get(name)?, rest))) {
-            Some((value, rest)) => out + value + rest,
-            None => out + open + part,
+    let mut expanded = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        if let Some((name, rest)) = part.split_once(close)
+            && let Some(value) = variables.get(name)
+        {
+            expanded.push_str(value);
+            expanded.push_str(rest);
+        } else {
+            expanded.push_str(open);
+            expanded.push_str(part);
         }
-    })
+    }
+    expanded
 }
 
 /// Reads YAML or JSON as etcd and the kubelet do: only the first document counts, and the last of two equal

@@ -1,6 +1,10 @@
 //! Separates a line of etcd from what other programs put in front of it.
 //!
 //! It reads from the left, and never searches: a key inside a line can look like the start of another line.
+//!
+//! An unknown word belongs to the prefix only if something known follows: a time, a `|`, a program such as
+//! `etcd[7]:`, or the start of a message. Example: `m1 | ready to serve` has the label `m1` and the text
+//! `ready to serve`.
 
 use itertools::Itertools;
 
@@ -23,6 +27,33 @@ pub(crate) struct Prefix<'a> {
     pub(super) is_partial: bool,
 }
 
+/// Unknown words that wait for a known part of the prefix.
+#[derive(Default)]
+struct PendingWords<'a> {
+    words: [&'a str; MAX_LABEL_WORDS],
+    count: usize,
+}
+
+impl<'a> PendingWords<'a> {
+    fn as_slice(&self) -> &[&'a str] {
+        &self.words[..self.count]
+    }
+
+    fn push(&mut self, word: &'a str) {
+        self.words[self.count] = word;
+        self.count += 1;
+    }
+}
+
+enum WordKind {
+    /// A `|` or a program. The prefix reaches at least to the end of this word.
+    Known,
+    /// The next parts decide whether the word belongs to the prefix.
+    Pending,
+    /// No prefix has such a word at this place.
+    Message,
+}
+
 impl<'a> Prefix<'a> {
     /// Adds the prefix of `line` to this one, and returns the rest of the line.
     pub(crate) fn read(&mut self, line: &'a str) -> &'a str {
@@ -32,47 +63,57 @@ impl<'a> Prefix<'a> {
         if let Some(rest) = self.read_syslog_header(line) {
             return rest;
         }
-        // Words are a prefix only if something known follows them.
-        let (mut certain, mut rest) = (line, line);
-        let (mut words, mut count) = ([""; MAX_LABEL_WORDS], 0);
+        let mut rest = line;
+        let mut after_known_part = line;
+        let mut pending = PendingWords::default();
         for _ in 0..MAX_PARTS {
             rest = rest.trim_start_matches(' ');
             if starts_message(rest) {
-                self.set_label(&words[..count]);
+                self.set_label(pending.as_slice());
                 return rest;
             }
             if let Some((time, after)) = LogTime::split(rest) {
-                self.set_label(&words[..count]);
+                self.set_label(pending.as_slice());
                 self.time = LogTime::better(self.time, Some(time));
                 if let Some((text, is_partial)) = after_stream(after) {
                     self.is_partial = is_partial;
                     return text;
                 }
-                // A log viewer exports columns. But a tab before a word belongs to etcd's console format.
-                let column = after.strip_prefix('\t').filter(|text| !text.starts_with(char::is_alphabetic));
-                rest = column.or_else(|| after.strip_prefix(' ')).unwrap_or(after);
+                rest = skip_separator(after);
             } else {
                 let Some((word, after)) = split_word(rest) else { break };
                 rest = after;
-                if word == "|" {
-                    self.set_label(&words[..count]);
-                } else if let Some(program) = self.program_of(word, &words[..count]) {
-                    self.host = words[count.saturating_sub(1)];
-                    self.program = program;
-                } else if count > 0 && word.ends_with(':') {
-                    break;
-                } else if count < MAX_LABEL_WORDS && (self.program.is_empty() || starts_bar(rest)) {
-                    words[count] = word;
-                    count += 1;
-                    continue;
-                } else {
-                    break;
+                match self.read_word(word, &pending, after) {
+                    WordKind::Known => {}
+                    WordKind::Pending => {
+                        pending.push(word);
+                        continue;
+                    }
+                    WordKind::Message => break,
                 }
             }
-            certain = rest;
-            count = 0;
+            after_known_part = rest;
+            pending.count = 0;
         }
-        certain
+        after_known_part
+    }
+
+    /// A `|` sets the label, and a program sets the host. Both come from the pending words.
+    fn read_word(&mut self, word: &'a str, pending: &PendingWords<'a>, after: &str) -> WordKind {
+        if word == "|" {
+            self.set_label(pending.as_slice());
+            return WordKind::Known;
+        }
+        if let Some(program) = self.program_of(word, pending.as_slice()) {
+            self.host = pending.words[pending.count.saturating_sub(1)];
+            self.program = program;
+            return WordKind::Known;
+        }
+        if pending.count == MAX_LABEL_WORDS || (pending.count > 0 && word.ends_with(':')) {
+            return WordKind::Message;
+        }
+        // After the program, only a label with a `|` can follow.
+        if self.program.is_empty() || starts_bar(after) { WordKind::Pending } else { WordKind::Message }
     }
 
     /// Reads the header of RFC 5424: `<30>1 TIME HOST PROGRAM PID - -`.
@@ -107,6 +148,17 @@ impl<'a> Prefix<'a> {
             _ => None,
         }
     }
+}
+
+/// Skips the space or the tab after a time.
+fn skip_separator(text: &str) -> &str {
+    // A log viewer exports columns. But a tab before a word belongs to etcd's console format.
+    if let Some(column) = text.strip_prefix('\t')
+        && !column.starts_with(char::is_alphabetic)
+    {
+        return column;
+    }
+    text.strip_prefix(' ').unwrap_or(text)
 }
 
 fn is_clock(word: &str) -> bool {
