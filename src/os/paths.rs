@@ -182,20 +182,24 @@ impl PathRule {
         if self == Self::Program { is_own_user(uid) } else { is_caller(uid) }
     }
 
+    fn accepts_owner(self, owner: u32, path: &Path, file: &File, directory: &File) -> io::Result<bool> {
+        Ok(match self {
+            Self::Named => !is_planted(owner, file, directory)?,
+            Self::Data { etcd_user } => owner == etcd_user || !is_planted(owner, file, directory)?,
+            Self::Own | Self::Temporary if path.starts_with(STATE_DIRECTORY) => {
+                self.is_trusted_user(owner) || is_owner_of_state(owner) || is_squashed(owner, file, directory)
+            }
+            Self::Temporary => {
+                self.is_trusted_user(owner) || (!has_account(owner) && is_squashed(owner, file, directory))
+            }
+            Self::Own | Self::Program => self.is_trusted_user(owner),
+        })
+    }
+
     pub(super) fn check_entry(self, path: &Path, file: &File, directory: &File) -> io::Result<()> {
         let entry = &file.metadata()?;
         let owner = entry.uid();
-        let has_wrong_owner = match self {
-            Self::Named => is_planted(owner, file, directory)?,
-            Self::Data { etcd_user } => owner != etcd_user && is_planted(owner, file, directory)?,
-            _ if self.is_trusted_user(owner) => false,
-            Self::Own | Self::Temporary if path.starts_with(STATE_DIRECTORY) => {
-                !is_owner_of_state(owner) && !is_squashed(owner, file, directory)
-            }
-            Self::Temporary => has_account(owner) || !is_squashed(owner, file, directory),
-            Self::Own | Self::Program => true,
-        };
-        if has_wrong_owner {
+        if !self.accepts_owner(owner, path, file, directory)? {
             return Err(UntrustedPath::Owner(path.into(), owner).into());
         }
         if self != Self::Program {
@@ -206,7 +210,8 @@ impl PathRule {
         if !entry.is_dir() && can_others_write(&directory.metadata()?) {
             return Err(UntrustedPath::Writable(path.parent().unwrap_or(path).into()).into());
         }
-        if can_others_write(entry) && !(entry.is_dir() && entry.mode() & STICKY != 0) {
+        let is_sticky_directory = entry.is_dir() && entry.mode() & STICKY != 0;
+        if can_others_write(entry) && !is_sticky_directory {
             return Err(UntrustedPath::Writable(path.into()).into());
         }
         Ok(())
@@ -214,7 +219,7 @@ impl PathRule {
 }
 
 fn can_others_write(stat: &Metadata) -> bool {
-    stat.mode() & OTHERS_WRITE != 0 || stat.mode() & GROUP_WRITE != 0 && !is_private_group(stat.gid())
+    stat.mode() & OTHERS_WRITE != 0 || (stat.mode() & GROUP_WRITE != 0 && !is_private_group(stat.gid()))
 }
 
 struct PathWalk {
@@ -281,9 +286,13 @@ impl PathWalk {
             return Err(Errno::LOOP.into());
         }
         self.has_foreign_link |= !is_trusted;
-        let entered = Path::new(OsStr::from_bytes(target.as_bytes())).iter().try_for_each(|n| self.enter(n));
+        let target = Path::new(OsStr::from_bytes(target.as_bytes()));
+        let entered = target.iter().try_for_each(|name| self.enter(name));
         let end = self.current.metadata()?;
-        let is_own_directory = entered.is_ok() && end.is_dir() && end.uid() == owner;
-        if is_trusted || is_own_directory { entered } else { Err(refusal.into()) }
+        let leads_to_directory_of_owner = entered.is_ok() && end.is_dir() && end.uid() == owner;
+        if !is_trusted && !leads_to_directory_of_owner {
+            return Err(refusal.into());
+        }
+        entered
     }
 }

@@ -1,5 +1,11 @@
 //! Remembers the id, the members and the revision of a cluster between runs.
 //! A cluster that has lost its data is healthy in every other respect.
+//!
+//! A poll contradicts the memory if it has another cluster id, if the leader has a lower revision, or if
+//! the former data directory has writes that the current one lacks. A second poll must confirm the change.
+//! With an alarm, the change stays until the user accepts it, or until the old cluster is back.
+//!
+//! Example: the memory has revision 900, and two polls show a leader at revision 5. That is a change.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -46,6 +52,19 @@ struct Memory {
     data_dir: Option<PathBuf>,
     #[serde(default)]
     installation: InstallationKind,
+}
+
+impl Memory {
+    /// Takes the values of a poll that shows no change. The revision never goes back.
+    fn update(&mut self, newer: Self) {
+        let revision = self.record.revision.max(newer.record.revision);
+        self.record = ClusterRecord { revision, ..newer.record };
+        self.installation = newer.installation;
+        if newer.data.is_some() {
+            self.data = newer.data;
+            self.data_dir = newer.data_dir;
+        }
+    }
 }
 
 /// The values of one poll that are compared with the memory.
@@ -199,31 +218,25 @@ impl MemoryFile {
         // A disk that was not mounted, or a directory that was moved away, is back.
         let has_same_data = memory.data.is_some() && memory.data == accepted.data;
         let is_back = !is_contradicted && (has_same_data || has_returned(&memory, now));
-        let after = if is_back { None } else { memory.changed_into.clone() };
-        if after.is_none() && !is_contradicted {
-            let revision = memory.record.revision.max(now.record.revision);
-            let record = ClusterRecord { revision, ..accepted.record };
-            if accepted.data.is_some() {
-                memory.data = accepted.data;
-                memory.data_dir = accepted.data_dir;
-            }
-            self.store_unless_foreign(&Memory {
-                record,
-                changed_into: None,
-                installation: now.installation,
-                ..memory
-            });
+        if is_back {
+            memory.changed_into = None;
+        }
+        if memory.changed_into.is_none() && !is_contradicted {
+            memory.update(accepted);
+            self.store_unless_foreign(&memory);
             return Comparison::Same;
         }
+
         // A repair on another host may have made a third cluster.
-        let after = after.filter(|after| after.cluster_id == now.record.cluster_id);
-        if after.is_none() && round == PollRound::First {
-            return Comparison::Unconfirmed;
-        }
-        if after.is_none() {
+        let known_change =
+            memory.changed_into.take().filter(|after| after.cluster_id == now.record.cluster_id);
+        if known_change.is_none() {
+            if round == PollRound::First {
+                return Comparison::Unconfirmed;
+            }
             memory.changed_data = accepted.data;
         }
-        let after = after.unwrap_or_else(|| now.record.clone());
+        let after = known_change.unwrap_or_else(|| now.record.clone());
         memory.changed_into = Some(after.clone());
         if has_same_data {
             memory.data = None;
@@ -235,8 +248,8 @@ impl MemoryFile {
 
 /// After a change of `--data-dir`, new writes can hide the loss of the old ones. The old directory shows it.
 fn has_other_history(before: &Memory, now: &Memory) -> bool {
-    let directories = before.data_dir.as_ref().zip(now.data_dir.as_ref()).filter(|(old, new)| old != new);
-    directories.is_some_and(|(old, new)| has_unique_writes(&old.join("member"), &new.join("member")))
+    let (Some(old), Some(new)) = (&before.data_dir, &now.data_dir) else { return false };
+    old != new && has_unique_writes(&old.join("member"), &new.join("member"))
 }
 
 fn is_restored(memory: &Memory, now: &ClusterRecord) -> bool {
@@ -287,14 +300,15 @@ fn file_of_this_host() -> Option<PathBuf> {
 /// A change counts only when the user has accepted it.
 pub fn state_of_this_host() -> RememberedState {
     let memory = file_of_this_host().and_then(|file| read_json::<Memory>(&file));
-    memory.map_or_else(RememberedState::default, |memory| RememberedState {
+    let Some(memory) = memory else { return RememberedState::default() };
+    RememberedState {
         cluster: Some(memory.record),
         changed_at: memory.changed_into.as_ref().map(|after| after.at),
         changed_data: memory.changed_data.zip(memory.changed_into.map(|after| after.revision)),
         data_dir: memory.data_dir,
         member_directory: memory.data,
         ..RememberedState::default()
-    })
+    }
 }
 
 /// Notes that etcdtop has restored the member of this host.

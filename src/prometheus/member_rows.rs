@@ -126,7 +126,11 @@ pub(super) fn is_running<'a>(
     is_connected: bool,
     mut others: impl Iterator<Item = &'a TargetSample> + Clone,
 ) -> bool {
-    is_sending || is_connected && others.clone().any(|s| s.has_leader) && !others.any(|s| s.is_leader)
+    if is_sending {
+        return true;
+    }
+    let has_unscraped_leader = others.clone().any(|s| s.has_leader) && !others.any(|s| s.is_leader);
+    is_connected && has_unscraped_leader
 }
 
 /// Adds the members that only their peers report, because service discovery drops a pod or node that is gone.
@@ -141,6 +145,7 @@ pub(super) fn add_peers(
     let without_id = members.iter().filter(|m| m.id.is_none());
     let responding = without_id.clone().filter(|m| m.state.is_responding()).count();
     let failing = without_id.count() - responding;
+    // Each responding row without an id stands for one of the running peers.
     let running = running.get(responding..).unwrap_or_default();
     if lost.is_empty() && running.len() >= failing {
         for m in members.iter_mut().filter(|m| m.id.is_none() && !m.state.is_responding()) {
@@ -149,6 +154,7 @@ pub(super) fn add_peers(
     }
     let lost = lost.iter().map(|id| row_without_metrics(Some(*id), "", at, Absence::NotScraped));
     let running = running.iter().map(|id| row_without_metrics(Some(*id), "", at, Absence::StillRunning));
+    // Each failing row without an id stands for one more peer, a lost one first.
     members.extend(lost.chain(running).skip(failing));
 }
 
@@ -170,15 +176,26 @@ pub(super) struct AlarmSigns {
 impl AlarmSigns {
     /// `before` are the alarms of the previous view. They stay while no client writes.
     pub(super) fn alarms(self, before: &[Alarm]) -> Vec<Alarm> {
+        let mut alarms = Vec::new();
+        if self.shows_no_space(before) {
+            alarms.push(Alarm { member: Alarm::WHOLE_CLUSTER, kind: AlarmKind::NoSpace });
+        }
+        if self.has_data_loss_calls || self.stays(AlarmKind::Corrupt, before) {
+            alarms.push(Alarm { member: Alarm::WHOLE_CLUSTER, kind: AlarmKind::Corrupt });
+        }
+        alarms
+    }
+
+    fn shows_no_space(&self, before: &[Alarm]) -> bool {
+        if self.quota_share >= 1.0 {
+            return true;
+        }
         // A large request raises the alarm below the quota.
-        let is_near = self.quota_share >= 0.9;
+        if self.quota_share >= 0.9 {
+            return self.has_exhausted_calls || self.stays(AlarmKind::NoSpace, before);
+        }
         // A member with a long apply queue also returns `ResourceExhausted`, but it still applies other puts.
-        let no_space = self.quota_share >= 1.0
-            || self.has_exhausted_calls && (is_near || self.has_no_puts)
-            || is_near && self.stays(AlarmKind::NoSpace, before);
-        let corrupt = self.has_data_loss_calls || self.stays(AlarmKind::Corrupt, before);
-        let raised = [(AlarmKind::NoSpace, no_space), (AlarmKind::Corrupt, corrupt)].into_iter();
-        raised.filter(|(_, is)| *is).map(|(kind, _)| Alarm { member: Alarm::WHOLE_CLUSTER, kind }).collect()
+        self.has_exhausted_calls && self.has_no_puts
     }
 
     fn stays(&self, kind: AlarmKind, before: &[Alarm]) -> bool {

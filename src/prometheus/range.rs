@@ -14,12 +14,19 @@ use super::client::PrometheusClient;
 use super::cluster::{FAILED_WRITES, HAS_LEADER, ScrapedCluster, select};
 use super::error::PrometheusError;
 use super::response::Series;
-use super::targets::{TargetSeries, Targets, all_series};
+use super::targets::{TargetSeries, TargetState, Targets, all_series};
 
-/// Each pair is a step in seconds, and the shorter step into which it is divided. 0 means that it is not
-/// divided. All steps start at a multiple of their length, because the caches of Thanos, Mimir and
+/// Each pair is a step in seconds, and the shorter step into which it is divided.
+/// All steps start at a multiple of their length, because the caches of Thanos, Mimir and
 /// `VictoriaMetrics` move other times there.
-const STEPS: [(i64, i64); 6] = [(60, 0), (300, 60), (900, 60), (3_600, 300), (14_400, 900), (86_400, 14_400)];
+const STEPS: [(i64, Option<i64>); 6] = [
+    (60, None),
+    (300, Some(60)),
+    (900, Some(60)),
+    (3_600, Some(300)),
+    (14_400, Some(900)),
+    (86_400, Some(14_400)),
+];
 /// The longest step is a day, so this is also the longest range in days.
 const MAX_STEP_COUNT: i64 = 400;
 /// The value of a step is the newest sample of its last seconds. This is more than any usual scrape interval.
@@ -45,6 +52,22 @@ struct StepRange {
 }
 
 impl StepRange {
+    /// Returns the shorter step into which a step is divided, or `None` for the shortest one.
+    fn shorter_step(self) -> Option<i64> {
+        let (_, shorter) = STEPS.into_iter().find(|(step, _)| *step == self.step)?;
+        shorter
+    }
+
+    /// Returns the last two steps, the newest first, if the samples may end there.
+    fn final_steps(self) -> Vec<i64> {
+        if !self.is_at_end {
+            return Vec::new();
+        }
+        let mut ends = vec![self.last, self.last - self.step];
+        ends.retain(|end| *end >= self.first);
+        ends
+    }
+
     fn has_step(self, end: i64) -> bool {
         (self.first..=self.last).contains(&end) && end % self.step == 0
     }
@@ -57,7 +80,8 @@ struct RangeReader<'a> {
     client: &'a PrometheusClient,
     cluster: &'a ScrapedCluster,
     targets: &'a mut Targets,
-    limits: [Timestamp; 2],
+    from: Timestamp,
+    to: Timestamp,
     raw_scrapes: u64,
     divisions: usize,
     /// Longest step with a change that was not read raw.
@@ -77,15 +101,8 @@ pub(super) async fn read_range(
     let step = step.ok_or(PrometheusError::LongRange { max_days: MAX_STEP_COUNT })?;
     let range =
         StepRange { first: end_of_step(from, step), last: end_of_step(to, step), step, is_at_end: true };
-    let mut reader = RangeReader {
-        client,
-        cluster,
-        targets,
-        limits: [from, to],
-        raw_scrapes: 0,
-        divisions: 0,
-        unread_step: None,
-    };
+    let mut reader =
+        RangeReader { client, cluster, targets, from, to, raw_scrapes: 0, divisions: 0, unread_step: None };
     reader.read(range, MAX_RAW_RANGE).await?;
     Ok(reader.unread_step.map(duration))
 }
@@ -102,6 +119,29 @@ const fn duration(seconds: i64) -> Duration {
     Duration::from_secs(seconds.unsigned_abs())
 }
 
+/// Returns whether the range has few enough scrapes to read all of them raw.
+fn can_read_raw(range: StepRange, counts: &ScrapeCounts, max_raw: u64) -> bool {
+    // The scrapes may all lie in a small part of a step, and would then be too many for one request.
+    let has_large_step = counts.values().any(|count| *count > SCRAPES_PER_REQUEST);
+    if has_large_step && range.shorter_step().is_some() {
+        return false;
+    }
+    counts.values().copied().fold(0, u64::saturating_add) <= max_raw
+}
+
+/// Returns the start and the end of each run of neighbouring steps.
+fn join_steps(ends: &BTreeSet<i64>, step: i64) -> Vec<(i64, i64)> {
+    let mut runs: Vec<(i64, i64)> = Vec::new();
+    for &end in ends {
+        let start = end - step;
+        match runs.last_mut() {
+            Some((_, run_end)) if *run_end == start => *run_end = end,
+            _ => runs.push((start, end)),
+        }
+    }
+    runs
+}
+
 impl RangeReader<'_> {
     /// Reads everything raw if a target has at most `max_raw` scrapes.
     async fn read(&mut self, range: StepRange, max_raw: u64) -> Result<(), PrometheusError> {
@@ -110,42 +150,42 @@ impl RangeReader<'_> {
         let query = format!("max(count_over_time({up}) or count_over_time({has_leader}))");
         let mut counts = self.values(range, &query).await?;
         // The newest samples may be missing in a range query: VictoriaMetrics hides the last 30 s.
-        let ends = [range.last, range.last - range.step]
-            .into_iter()
-            .filter(|end| range.is_at_end && *end >= range.first);
-        for end in ends.clone() {
+        let final_steps = range.final_steps();
+        for &end in &final_steps {
             counts.entry(end).or_default();
         }
-        let shorter = STEPS.iter().find(|(step, _)| *step == range.step).map_or(0, |(_, shorter)| *shorter);
-        // The scrapes may all lie in a small part of a step, and would then be too many for one request.
-        let fits_requests = shorter == 0 || counts.values().all(|count| *count <= SCRAPES_PER_REQUEST);
-        if fits_requests && counts.values().fold(0, |sum: u64, count| sum.saturating_add(*count)) <= max_raw {
+        if can_read_raw(range, &counts, max_raw) {
             return self.read_raw(range, &counts.keys().copied().collect(), &counts).await;
         }
+
         self.read_steps(range).await?;
         let changed = self.changed_steps(range, &counts).await?;
         let mut raw = BTreeSet::new();
-        for end in ends.chain(changed).unique() {
+        for end in final_steps.into_iter().chain(changed).unique() {
             let Some(&count) = counts.get(&end) else { continue };
-            let is_raw = count <= MAX_RAW_STEP || shorter == 0;
-            if self.raw_scrapes >= MAX_RAW_SCRAPES || !is_raw && self.divisions >= MAX_DIVISIONS {
+            let shorter_step = if count > MAX_RAW_STEP { range.shorter_step() } else { None };
+            let lacks_divisions = shorter_step.is_some() && self.divisions >= MAX_DIVISIONS;
+            if self.raw_scrapes >= MAX_RAW_SCRAPES || lacks_divisions {
                 self.unread_step = self.unread_step.max(Some(range.step));
-            } else if is_raw {
+            } else if let Some(shorter) = shorter_step {
+                self.divisions += 1;
+                let part = self.divide_step(range, end, shorter, &counts);
+                Box::pin(self.read(part, MAX_RAW_STEP)).await?;
+            } else {
                 self.raw_scrapes = self.raw_scrapes.saturating_add(count);
                 raw.insert(end);
-            } else {
-                self.divisions += 1;
-                let is_at_end = if end == range.last {
-                    range.is_at_end
-                } else {
-                    !counts.contains_key(&(end + range.step))
-                };
-                let last = end.min((self.limits[1].as_second() / shorter + 1) * shorter);
-                let part = StepRange { first: end - range.step + shorter, last, step: shorter, is_at_end };
-                Box::pin(self.read(part, MAX_RAW_STEP)).await?;
             }
         }
         self.read_raw(range, &raw, &counts).await
+    }
+
+    /// Returns the step that ends at `end`, as a range of shorter steps.
+    fn divide_step(&self, range: StepRange, end: i64, shorter: i64, counts: &ScrapeCounts) -> StepRange {
+        let has_next_step = counts.contains_key(&(end + range.step));
+        let is_at_end = if end == range.last { range.is_at_end } else { !has_next_step };
+        let start = end - range.step;
+        let last = end.min((self.to.as_second() / shorter + 1) * shorter);
+        StepRange { first: start + shorter, last, step: shorter, is_at_end }
     }
 
     fn series(&self, range: StepRange, metric: &str, matchers: &str) -> String {
@@ -176,7 +216,7 @@ impl RangeReader<'_> {
             let mut response = TargetSeries::default();
             let end = range.last.min(start + length - range.step);
             self.client.query_range(&query, [start, end, range.step], |series| response.add(series)).await?;
-            self.targets.add(response, self.cluster, Some(duration(range.step)), self.limits)?;
+            self.targets.add(response, self.cluster, Some(duration(range.step)), [self.from, self.to])?;
         }
         Ok(())
     }
@@ -188,9 +228,24 @@ impl RangeReader<'_> {
         range: StepRange,
         counts: &ScrapeCounts,
     ) -> Result<Vec<i64>, PrometheusError> {
-        let ends = counts.keys().rev().copied();
-        let step = range.step;
-        let lasting = ends.clone().filter(|end| self.has_lasting_change(range, *end));
+        let mut lasting = Vec::new();
+        let mut incomplete = Vec::new();
+        for (&end, &count) in counts.iter().rev() {
+            if self.has_lasting_change(range, end) {
+                lasting.push(end);
+            }
+            let before = counts.get(&(end - range.step)).copied().unwrap_or_default();
+            let after = counts.get(&(end + range.step)).copied().unwrap_or_default();
+            if count.saturating_add(1) < before.max(after) {
+                incomplete.push(end);
+            }
+        }
+        let short = self.values(range, &self.changes_query(range)).await?.into_keys().rev();
+        Ok(lasting.into_iter().chain(short).chain(incomplete).collect())
+    }
+
+    /// Returns a query that has a value at each step in which one of these series of a member has changed.
+    fn changes_query(&self, range: StepRange) -> String {
         let changing = [
             "up",
             HAS_LEADER,
@@ -201,23 +256,20 @@ impl RangeReader<'_> {
         let series = changing.map(|metric| self.series(range, metric, "")).into_iter();
         let series = series.chain([self.series(range, "grpc_server_handled_total", FAILED_WRITES)]);
         let changes = series.map(|series| format!("changes({series}) > 0")).join(" or ");
-        let query = format!(
-            "count(({changes}) and on (instance) count_over_time({}))",
-            self.series(range, HAS_LEADER, "")
-        );
-        let short = self.values(range, &query).await?.into_keys().rev();
-        let count = |end: i64| counts.get(&end).copied().unwrap_or_default();
-        let incomplete =
-            ends.filter(|end| count(*end).saturating_add(1) < count(end - step).max(count(end + step)));
-        Ok(lasting.chain(short).chain(incomplete).collect())
+        let has_leader = self.series(range, HAS_LEADER, "");
+        format!("count(({changes}) and on (instance) count_over_time({has_leader}))")
     }
 
     fn has_lasting_change(&self, range: StepRange, end: i64) -> bool {
-        let [before, now, next] = [end - range.step, end, end + range.step]
-            .map(|end| self.targets.states_at(time(end)).collect_vec());
+        let before = self.targets.states_at(time(end - range.step));
+        let now = self.targets.states_at(time(end));
+        let next = self.targets.states_at(time(end + range.step));
         // The values of a target that disappears just before the end of a step are still in that step.
-        let loses_target = now.iter().zip(next).any(|(now, next)| now.is_some() && next.is_none());
-        now != before || end < range.last && loses_target
+        let loses_target = now
+            .iter()
+            .zip(next)
+            .any(|(now, next)| *now != TargetState::NoScrape && next == TargetState::NoScrape);
+        now != before || (end < range.last && loses_target)
     }
 
     /// Reads neighbouring steps together, and many scrapes in parts.
@@ -227,22 +279,23 @@ impl RangeReader<'_> {
         ends: &BTreeSet<i64>,
         counts: &ScrapeCounts,
     ) -> Result<(), PrometheusError> {
-        let most = counts.values().copied().max().unwrap_or_default().clamp(1, MAX_RAW_RANGE);
-        let longest = (range.step * SCRAPES_PER_REQUEST.cast_signed() / most.cast_signed()).max(1);
-        let runs = ends.iter().map(|end| (end - range.step, *end));
-        for (start, end) in runs.coalesce(|a, b| if a.1 == b.0 { Ok((a.0, b.1)) } else { Err((a, b)) }) {
-            let start = start.max(self.limits[0].as_second());
-            let end = end.min(self.limits[1].as_second() + 1);
+        let scrapes_per_step = counts.values().copied().max().unwrap_or_default().clamp(1, MAX_RAW_RANGE);
+        let max_seconds =
+            (range.step * SCRAPES_PER_REQUEST.cast_signed() / scrapes_per_step.cast_signed()).max(1);
+        for (start, end) in join_steps(ends, range.step) {
+            let start = start.max(self.from.as_second());
+            let end = end.min(self.to.as_second() + 1);
+            let seconds = end - start;
             // Parts of the same length all have enough samples to show the scrape interval.
-            let parts = (end - start + longest - 1) / longest;
-            for (from, to) in
-                (0..=parts).map(|part| start + (end - start) * part / parts.max(1)).tuple_windows()
-            {
+            let parts = (seconds + max_seconds - 1) / max_seconds;
+            for part in 0..parts {
+                let from = start + seconds * part / parts;
+                let to = start + seconds * (part + 1) / parts;
                 let mut response = TargetSeries::default();
                 let query = format!("{}[{}s]", all_series(self.cluster), (to - from).max(1));
                 self.client.query(&query, Some(time(to)), |series| response.add(series)).await?;
                 ends.range(from + 1..=to).for_each(|end| self.targets.remove(time(*end)));
-                self.targets.add(response, self.cluster, None, self.limits)?;
+                self.targets.add(response, self.cluster, None, [self.from, self.to])?;
             }
         }
         Ok(())

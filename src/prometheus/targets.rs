@@ -83,6 +83,14 @@ pub(super) enum Duplicates {
     OtherProcesses,
 }
 
+/// The values of one target that decide the verdict.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum TargetState {
+    NoScrape,
+    ScrapeFailed,
+    Scraped { has_leader: bool, is_leader: bool, is_learner: bool, is_full: bool },
+}
+
 /// Series of one response, by the labels of their target. Each series keeps only etcd's own labels.
 #[derive(Debug, Default)]
 pub(super) struct TargetSeries(BTreeMap<Labels, Vec<Series>>);
@@ -130,7 +138,7 @@ impl Targets {
             let is_member = !good.is_empty()
                 || self.scrapes.contains_key(&target)
                 || cluster.ids.contains_key(label(&target, "instance"))
-                || label(&target, "job").contains("etcd") && !failed.is_empty();
+                || (label(&target, "job").contains("etcd") && !failed.is_empty());
             if !is_member {
                 continue;
             }
@@ -168,22 +176,27 @@ impl Targets {
 
     /// Returns what decides the verdict at one step of a range query.
     /// If two steps differ, something happened between them.
-    pub(super) fn states_at(&self, at: Timestamp) -> impl Iterator<Item = Option<Option<[bool; 4]>>> {
-        self.scrapes.values().map(move |scrapes| Some(scrapes.get(&at)?.sample.as_deref().map(state)))
+    pub(super) fn states_at(&self, at: Timestamp) -> Vec<TargetState> {
+        self.scrapes.values().map(|scrapes| state(scrapes.get(&at))).collect()
     }
 
     /// Removes the values of one step of a range query, because raw samples replace them.
     pub(super) fn remove(&mut self, at: Timestamp) {
-        self.scrapes.values_mut().for_each(|scrapes| _ = scrapes.remove(&at));
+        for scrapes in self.scrapes.values_mut() {
+            scrapes.remove(&at);
+        }
     }
 
     pub(super) fn members(&self, cluster: &ScrapedCluster) -> Result<Vec<MemberScrapes>, PrometheusError> {
         // A member can change its address, and an address its member.
+        // The key is the id of the member, or else its instance.
         let mut members: BTreeMap<Result<MemberId, &str>, Vec<ScrapeRun<'_>>> = BTreeMap::new();
         let mut ids: BTreeMap<_, _> =
             cluster.ids.iter().map(|(instance, id)| (instance.as_str(), *id)).collect();
         for (target, scrapes) in &self.scrapes {
-            ids.extend(scrapes.values().find_map(id_of).map(|id| (label(target, "instance"), id)));
+            if let Some(id) = scrapes.values().find_map(id_of) {
+                ids.insert(label(target, "instance"), id);
+            }
         }
         let with_samples = self.scrapes.iter().filter(|(_, scrapes)| has_samples(scrapes));
         let places = with_samples.map(|(target, _)| place(target)).collect_vec();
@@ -195,6 +208,7 @@ impl Targets {
             if !has_samples(scrapes) && !ids.contains_key(instance) && is_other_port {
                 continue;
             }
+            // A scrape without an id, such as a failed one, belongs to the member of the scrape before it.
             let mut id = scrapes.values().find_map(id_of).or_else(|| ids.get(instance).copied());
             let runs = scrapes.values().chunk_by(|scrape| {
                 id = id_of(scrape).or(id);
@@ -231,8 +245,15 @@ fn id_of(scrape: &TargetScrape) -> Option<MemberId> {
     scrape.sample.as_ref()?.metrics.server_id
 }
 
-fn state(s: &TargetSample) -> [bool; 4] {
-    [s.has_leader, s.is_leader, s.is_learner, s.quota_share() >= 1.0]
+fn state(scrape: Option<&TargetScrape>) -> TargetState {
+    let Some(scrape) = scrape else { return TargetState::NoScrape };
+    let Some(sample) = &scrape.sample else { return TargetState::ScrapeFailed };
+    TargetState::Scraped {
+        has_leader: sample.has_leader,
+        is_leader: sample.is_leader,
+        is_learner: sample.is_learner,
+        is_full: sample.quota_share() >= 1.0,
+    }
 }
 
 fn points<'a>(series: &'a [Series], name: &str) -> impl Iterator<Item = &'a (Timestamp, f64)> {
@@ -247,37 +268,34 @@ fn label<'a>(labels: &'a Labels, name: &str) -> &'a str {
 /// Replicas have different clocks, so a counter could go back if their scrapes were mixed.
 fn merge(targets: &[ScrapeRun<'_>]) -> (Vec<TargetScrape>, Duplicates) {
     let mut merged: BTreeMap<Timestamp, (usize, &TargetScrape)> = BTreeMap::new();
-    let mut same = 0;
-    let mut different = 0;
+    let mut same_process = 0;
+    let mut other_process = 0;
+    // Successful scrapes come first, so that a failed one only fills a gap.
     for is_good in [true, false] {
         for (i, (_, scrapes)) in targets.iter().enumerate() {
             for scrape in scrapes.iter().filter(|scrape| scrape.sample.is_some() == is_good) {
-                let near = scrape.interval * 3 / 4;
-                let from = scrape.at.checked_sub(near);
-                let to = scrape.at.checked_add(near);
-                let mut others = merged.range(from.unwrap_or(scrape.at)..=to.unwrap_or(scrape.at));
-                match others
-                    .find(|(_, (target, _))| *target != i)
-                    .map(|(_, (_, other))| scrape.sample.as_ref().zip(other.sample.as_ref()))
-                {
-                    None => _ = merged.insert(scrape.at, (i, scrape)),
-                    Some(Some((own, other)))
-                        if has_two_processes(own.metrics.started_at, other.metrics.started_at) =>
-                    {
-                        different += 1;
-                    }
-                    Some(Some(_)) => same += 1,
-                    Some(None) => {}
+                let Some(other) = find_simultaneous(&merged, i, scrape) else {
+                    merged.insert(scrape.at, (i, *scrape));
+                    continue;
+                };
+                let (Some(own), Some(other)) = (&scrape.sample, &other.sample) else { continue };
+                if has_two_processes(own.metrics.started_at, other.metrics.started_at) {
+                    other_process += 1;
+                } else {
+                    same_process += 1;
                 }
             }
         }
     }
     // After a restart, the old and the new process or address overlap for a moment.
-    let duplicates = match (same, different) {
-        (_, 3..) if different > same && different * 10 > merged.len() => Duplicates::OtherProcesses,
-        (2.., _) => Duplicates::Replicas,
-        _ => Duplicates::None,
-    };
+    let duplicates =
+        if other_process >= 3 && other_process > same_process && other_process * 10 > merged.len() {
+            Duplicates::OtherProcesses
+        } else if same_process >= 2 {
+            Duplicates::Replicas
+        } else {
+            Duplicates::None
+        };
     let mut scrapes = merged.into_values().map(|(_, scrape)| scrape.clone()).collect_vec();
     // The last raw sample before the steps of a range query is valid until the first step.
     for i in 1..scrapes.len() {
@@ -286,6 +304,23 @@ fn merge(targets: &[ScrapeRun<'_>]) -> (Vec<TargetScrape>, Duplicates) {
         }
     }
     (scrapes, duplicates)
+}
+
+/// Returns a scrape of another target at about the same time. Each scrape has the index of its target.
+fn find_simultaneous<'a>(
+    merged: &BTreeMap<Timestamp, (usize, &'a TargetScrape)>,
+    own_target: usize,
+    scrape: &TargetScrape,
+) -> Option<&'a TargetScrape> {
+    let near = scrape.interval * 3 / 4;
+    let from = scrape.at.checked_sub(near).unwrap_or(scrape.at);
+    let to = scrape.at.checked_add(near).unwrap_or(scrape.at);
+    for (_, &(target, other)) in merged.range(from..=to) {
+        if target != own_target {
+            return Some(other);
+        }
+    }
+    None
 }
 
 /// Returns the start of the line of each series in `/metrics`, so that the parser for live members can read

@@ -14,14 +14,22 @@ use super::targets::{MemberScrapes, TargetScrape};
 use crate::model::units::time_between;
 use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberState, MemberView, Role};
 
+#[derive(Clone, Copy)]
+struct GoodScrape<'a> {
+    at: Timestamp,
+    sample: &'a TargetSample,
+}
+
 /// Position in the scrapes of one member.
 struct MemberCursor<'a> {
     member: &'a MemberScrapes,
     /// A member without `etcd_server_id` gets its number, because the history needs an id.
     row_id: MemberId,
     next: usize,
-    /// Last three successful scrapes, the newest first.
-    good: [Option<(Timestamp, &'a TargetSample)>; 3],
+    /// The last three successful scrapes.
+    newest: Option<GoodScrape<'a>>,
+    second_newest: Option<GoodScrape<'a>>,
+    third_newest: Option<GoodScrape<'a>>,
     /// All its scrapes have failed from this time on.
     failed_since: Option<Timestamp>,
     /// Its newest scrape is in no view yet.
@@ -31,7 +39,16 @@ struct MemberCursor<'a> {
 impl<'a> MemberCursor<'a> {
     fn new(number: u64, member: &'a MemberScrapes) -> Self {
         let row_id = member.id.unwrap_or(MemberId(number));
-        Self { member, row_id, next: 0, good: [None; 3], failed_since: None, is_pending: false }
+        Self {
+            member,
+            row_id,
+            next: 0,
+            newest: None,
+            second_newest: None,
+            third_newest: None,
+            failed_since: None,
+            is_pending: false,
+        }
     }
 
     fn upcoming(&self) -> Option<&'a TargetScrape> {
@@ -42,9 +59,13 @@ impl<'a> MemberCursor<'a> {
         let Some(scrape) = self.upcoming().filter(|scrape| scrape.at == at) else { return };
         self.next += 1;
         self.is_pending = true;
-        self.failed_since = if scrape.sample.is_some() { None } else { self.failed_since.or(Some(at)) };
-        if let Some(sample) = &scrape.sample {
-            self.good = [Some((at, &**sample)), self.good[0], self.good[1]];
+        if let Some(sample) = scrape.sample.as_deref() {
+            self.failed_since = None;
+            self.third_newest = self.second_newest;
+            self.second_newest = self.newest;
+            self.newest = Some(GoodScrape { at, sample });
+        } else if self.failed_since.is_none() {
+            self.failed_since = Some(at);
         }
     }
 
@@ -62,10 +83,21 @@ impl<'a> MemberCursor<'a> {
             && self.upcoming().is_some_and(|next| time_between(at, next.at) < next.interval)
     }
 
-    /// Returns whether a counter has grown within the last one or two intervals.
-    fn has_grown(&self, intervals: usize, counter: impl Fn(&TargetSample) -> Option<u64>) -> Option<bool> {
-        let (_, now) = self.good[0]?;
-        let (_, before) = self.good[intervals].or(self.good[1])?;
+    /// Returns whether a counter has grown within the last interval.
+    fn has_grown(&self, counter: impl Fn(&TargetSample) -> Option<u64>) -> Option<bool> {
+        self.has_grown_since(self.second_newest?.sample, counter)
+    }
+
+    fn has_grown_in_two_intervals(&self, counter: impl Fn(&TargetSample) -> Option<u64>) -> Option<bool> {
+        self.has_grown_since(self.third_newest.or(self.second_newest)?.sample, counter)
+    }
+
+    fn has_grown_since(
+        &self,
+        before: &TargetSample,
+        counter: impl Fn(&TargetSample) -> Option<u64>,
+    ) -> Option<bool> {
+        let now = self.newest?.sample;
         // etcd exports some counters only from their first increase on.
         let start = if now.metrics.same_process(&before.metrics) { counter(before).unwrap_or(0) } else { 0 };
         Some(counter(now)? > start)
@@ -94,13 +126,21 @@ impl PeerReports<'_> {
 
     /// Only scrapes from `since` on count.
     fn is_running(&self, id: MemberId, since: Option<Timestamp>) -> bool {
-        let reporters = self.reporters.iter().filter(|(cursor, _)| cursor.good[1].map(|(at, _)| at) >= since);
-        // The first scrape of a range has only the sum since the start of the process.
-        let is_sending = reporters.clone().any(|(cursor, s)| match cursor.good[1] {
-            Some(_) => cursor.has_grown(1, |s| count_of(&s.received_bytes, id)) == Some(true),
-            None => s.is_connected_to(id),
-        });
-        let is_connected = reporters.clone().any(|(_, s)| s.is_connected_to(id));
+        let mut is_sending = false;
+        let mut is_connected = false;
+        for (cursor, sample) in &self.reporters {
+            let interval_start = cursor.second_newest.map(|scrape| scrape.at);
+            if interval_start < since {
+                continue;
+            }
+            is_connected |= sample.is_connected_to(id);
+            if interval_start.is_some() {
+                is_sending |= cursor.has_grown(|s| count_of(&s.received_bytes, id)) == Some(true);
+            } else {
+                // The first scrape of a range has only the sum since the start of the process.
+                is_sending |= sample.is_connected_to(id);
+            }
+        }
         is_running(is_sending, is_connected, self.reporters.iter().map(|(_, s)| *s))
     }
 
@@ -112,17 +152,16 @@ impl PeerReports<'_> {
 
     /// The leader and candidates still send to a member that is down, but not to a removed one.
     fn is_member(&self, id: MemberId) -> bool {
-        let has_failures = self
-            .reporters
-            .iter()
-            .any(|(cursor, _)| cursor.has_grown(2, |s| count_of(&s.metrics.send_failures, id)) == Some(true));
+        let has_failures = self.reporters.iter().any(|(cursor, _)| {
+            cursor.has_grown_in_two_intervals(|s| count_of(&s.metrics.send_failures, id)) == Some(true)
+        });
         self.is_listed(id).unwrap_or_else(|| self.is_connected(id) || has_failures)
     }
 
     fn alarm_signs(&self) -> AlarmSigns {
-        let newest = self.reporters.iter().max_by_key(|(cursor, _)| cursor.good[0].map(|(at, _)| at));
+        let newest = self.reporters.iter().max_by_key(|(cursor, _)| cursor.newest.map(|scrape| scrape.at));
         AlarmSigns {
-            has_no_new_puts: newest.and_then(|(cursor, _)| cursor.has_grown(1, |s| s.puts)) == Some(false),
+            has_no_new_puts: newest.and_then(|(cursor, _)| cursor.has_grown(|s| s.puts)) == Some(false),
             quota_share: self.reporters.iter().map(|(_, s)| s.quota_share()).fold(0.0, f64::max),
             has_exhausted_calls: self.has_grown(|s| Some(s.exhausted_calls)) == Some(true),
             has_data_loss_calls: self.has_grown(|s| Some(s.data_loss_calls)) == Some(true),
@@ -130,8 +169,9 @@ impl PeerReports<'_> {
         }
     }
 
+    /// Returns whether the counter of any member has grown, or `None` if that is unknown for all of them.
     fn has_grown(&self, counter: fn(&TargetSample) -> Option<u64>) -> Option<bool> {
-        self.reporters.iter().filter_map(|(cursor, _)| cursor.has_grown(1, counter)).max()
+        self.reporters.iter().filter_map(|(cursor, _)| cursor.has_grown(counter)).max()
     }
 }
 
@@ -166,12 +206,13 @@ pub(super) fn for_each_view(
         let (view, has_several_leaders) = view_at(&cursors, at, &last);
         let next = next_time(&cursors);
         let current = cursors.iter().filter_map(|cursor| cursor.current(at));
-        let end = current
+        let valid_until = current
             .clone()
             .filter_map(|scrape| scrape.at.checked_add(scrape.max_age).ok())
             .max()
             .unwrap_or(at);
-        let has_gap = next.unwrap_or(to) > end;
+        let has_gap = next.unwrap_or(to) > valid_until;
+        // The next scrape would replace one that no view has shown yet.
         let is_replaced =
             cursors.iter().any(|c| c.is_pending && c.upcoming().map(|scrape| scrape.at) == next);
         if has_gap || next.is_none() || is_replaced || is_change(&last, &view) {
@@ -184,7 +225,7 @@ pub(super) fn for_each_view(
             last = view;
         }
         if has_gap {
-            last = gap_view(end, &last);
+            last = gap_view(valid_until, &last);
             each(&last, Duration::ZERO);
         }
     }
@@ -250,7 +291,7 @@ fn view_at(cursors: &[MemberCursor<'_>], at: Timestamp, last: &ClusterView) -> (
 fn row(cursor: &MemberCursor<'_>, reports: &PeerReports<'_>, last: &ClusterView) -> Option<MemberView> {
     let at = reports.at;
     let MemberScrapes { id, name, .. } = cursor.member;
-    let last_good = cursor.good[0].map(|(at, sample)| row_from_sample(*id, name, at, sample));
+    let last_good = cursor.newest.map(|scrape| row_from_sample(*id, name, scrape.at, scrape.sample));
     if cursor.sample(at).is_some() {
         return last_good;
     }
@@ -270,7 +311,7 @@ fn row(cursor: &MemberCursor<'_>, reports: &PeerReports<'_>, last: &ClusterView)
         .upcoming()
         .is_some_and(|next| next.sample.is_some() && time_between(at, next.at) <= next.interval)
         && last.member(cursor.row_id).is_some_and(|m| m.state == MemberState::Unreachable);
-    let since = if cursor.good[0].is_some() { cursor.failed_since } else { None };
+    let since = if cursor.newest.is_some() { cursor.failed_since } else { None };
     let absence = if !is_returning && id.is_some_and(|id| reports.is_running(id, since)) {
         Absence::StillRunning
     } else if is_target {

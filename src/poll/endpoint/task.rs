@@ -322,29 +322,7 @@ impl StatusPoller {
         }
         match result {
             Ok(status) => {
-                self.backoff = Backoff::default();
-                self.restart.responded();
-                self.silent_since = None;
-                self.explained = None;
-                let seen = (status.leader, status.raft_term);
-                let changed = self.last_leader.replace(seen) != Some(seen);
-                self.response_time = started.elapsed();
-                if *self.first_member.get_or_insert(status.member_id) != status.member_id {
-                    self.reports.send(ReportBody::Proxy).await;
-                }
-                // The first member list is requested before anything is reported.
-                // Otherwise one member looks like a whole cluster.
-                let first = self.members_requested_at.is_none();
-                if first {
-                    self.request_members(&connection, &status).await;
-                }
-                let body = ReportBody::Status(Box::new(status.clone()), self.response_time);
-                self.reports.send_report(self.reports.report(requested_at, body)).await;
-                self.set_reachability(Reachability::Responding);
-                let is_due = self.members_requested_at.is_none_or(|at| at.elapsed() >= MEMBERS_INTERVAL);
-                if !first && (changed || is_due) {
-                    self.request_members(&connection, &status).await;
-                }
+                self.report_status(&connection, &status, requested_at, started).await;
                 true
             }
             Err(EtcdError::Timeout { .. }) => true, // already reported as hung, with its age
@@ -362,6 +340,42 @@ impl StatusPoller {
         }
     }
 
+    /// Reports a response, and requests the member list if it is due.
+    async fn report_status(
+        &mut self,
+        connection: &Connection,
+        status: &MemberStatus,
+        requested_at: Timestamp,
+        started: Instant,
+    ) {
+        self.backoff = Backoff::default();
+        self.restart.responded();
+        self.silent_since = None;
+        self.explained = None;
+        self.response_time = started.elapsed();
+        let leader = Some((status.leader, status.raft_term));
+        let has_new_leader = self.last_leader != leader;
+        self.last_leader = leader;
+
+        let first_member = *self.first_member.get_or_insert(status.member_id);
+        if first_member != status.member_id {
+            self.reports.send(ReportBody::Proxy).await;
+        }
+        // The first member list is requested before anything is reported.
+        // Otherwise one member looks like a whole cluster.
+        let is_first = self.members_requested_at.is_none();
+        if is_first {
+            self.request_members(connection, status).await;
+        }
+        let body = ReportBody::Status(Box::new(status.clone()), self.response_time);
+        self.reports.send_report(self.reports.report(requested_at, body)).await;
+        self.set_reachability(Reachability::Responding);
+        let is_due = self.members_requested_at.is_none_or(|at| at.elapsed() >= MEMBERS_INTERVAL);
+        if !is_first && (has_new_leader || is_due) {
+            self.request_members(connection, status).await;
+        }
+    }
+
     /// `status` is the last response on this connection.
     async fn request_members(&mut self, connection: &Connection, status: &MemberStatus) {
         let member = status.member_id;
@@ -376,11 +390,11 @@ impl StatusPoller {
         let list = self.read_list(connection, status, limit);
         let (first_differs, second_differs, list) = tokio::join!(reaches_other(), reaches_other(), list);
         // etcd's gRPC proxy returns itself without an id (`grpcproxy/cluster.go`), or the list of a member.
-        let has_ids = !list.as_ref().is_ok_and(|list| list.iter().any(|m| m.id == MemberId(0)));
-        if !has_ids || first_differs || second_differs {
+        let lacks_id = list.as_ref().is_ok_and(|list| list.iter().any(|m| m.id == MemberId(0)));
+        if lacks_id || first_differs || second_differs {
             self.reports.send(ReportBody::Proxy).await;
         }
-        if has_ids {
+        if !lacks_id {
             self.reports.send(ReportBody::Members(list)).await;
         }
     }
@@ -405,13 +419,25 @@ impl StatusPoller {
         (self.response_time * 2).min(self.dialer.options().command_timeout).max(min_timeout)
     }
 
+    /// Reports a member that has been silent for `after`, and accepts no new connection.
+    async fn report_failed_probe(&mut self, error: EtcdError, after: Duration) {
+        match error {
+            EtcdError::Kubectl(_) => self.report_out_of_reach(error).await,
+            // Packets are lost, and this connection would notice the repair only after minutes.
+            EtcdError::ConnectTimeout { .. } => self.fail(EtcdError::Silent { after }).await,
+            // Any other error shows the state of the member.
+            _ => self.fail(error).await,
+        }
+    }
+
     /// Waits for `Status`, and reports while there is no response.
     async fn status(&mut self, connection: &Connection, started: Instant) -> Result<MemberStatus, EtcdError> {
         // Longer than the wait below. A call that ends earlier would leave the last state on screen.
         let limit = self.dialer.options().command_timeout.max(self.scaled_timeout(HUNG_AFTER) * 2);
         let limit = limit + self.dialer.start_timeout(&self.endpoint);
         let mut call = pin!(connection.status(limit));
-        let (slow_after, hung_after) = (self.scaled_timeout(SLOW_AFTER), self.scaled_timeout(HUNG_AFTER));
+        let slow_after = self.scaled_timeout(SLOW_AFTER);
+        let hung_after = self.scaled_timeout(HUNG_AFTER);
         if let Some(result) = wait_awake(&mut call, slow_after).await {
             return result;
         }
@@ -441,20 +467,13 @@ impl StatusPoller {
             return result;
         }
         let since = *self.silent_since.get_or_insert(started);
-        loop {
+        if let Err(error) = accepts {
             let after = since.elapsed();
-            if let Err(error @ EtcdError::Kubectl(_)) = accepts {
-                self.report_out_of_reach(error).await;
-                return Err(EtcdError::Timeout { after });
-            }
-            if let Err(error) = accepts {
-                // Packets are lost, and this connection would notice the repair only after minutes.
-                // Any other error shows the state of the member.
-                let vanished = matches!(error, EtcdError::ConnectTimeout { .. });
-                self.fail(if vanished { EtcdError::Silent { after } } else { error }).await;
-                return Err(EtcdError::Timeout { after });
-            }
-            self.fail(EtcdError::Hung { after }).await;
+            self.report_failed_probe(error, after).await;
+            return Err(EtcdError::Timeout { after });
+        }
+        loop {
+            self.fail(EtcdError::Hung { after: since.elapsed() }).await;
             if let Ok(result) = timeout(Duration::from_secs(1), &mut call).await {
                 return result;
             }

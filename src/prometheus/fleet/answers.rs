@@ -191,10 +191,16 @@ impl ClusterAnswers {
         let of_etcd = self.members.iter().filter(|(_, m)| m.is_scraped || m.has_earlier_samples);
         let known = of_etcd.map(|(instance, m)| (m.pod.clone(), instance.clone())).collect_vec();
         self.members.retain(|(instance, member)| {
+            if member.is_scraped {
+                return true;
+            }
+            if member.failed_at.is_none() {
+                return false;
+            }
             // Service discovery also finds the peer port of a member, and the ports of its sidecars.
             let is_other_port =
                 known.iter().any(|(pod, other)| is_same_host([&member.pod, instance], [pod, other]));
-            member.is_scraped || member.failed_at.is_some() && (member.has_earlier_samples || !is_other_port)
+            member.has_earlier_samples || !is_other_port
         });
         !known.is_empty() || !self.members.is_empty()
     }
@@ -209,10 +215,11 @@ impl ClusterAnswers {
     }
 
     pub(super) fn has_other_process_than(&self, live: &ClusterView) -> bool {
+        let Some(scraped_at) = self.scraped_at else { return false };
         self.members.iter().any(|(_, member)| {
-            let live = member.ids.first().and_then(|id| live.member(*id));
-            let times = member.started_at.zip(self.scraped_at);
-            live.zip(times).is_some_and(|(live, (started_at, at))| is_other_process(live, started_at, at))
+            let Some(started_at) = member.started_at else { return false };
+            let row = member.ids.first().and_then(|id| live.member(*id));
+            row.is_some_and(|row| is_other_process(row, started_at, scraped_at))
         })
     }
 
@@ -246,11 +253,12 @@ impl ClusterAnswers {
     /// Returns whether one id or one instance has two processes.
     /// Clusters with the same peer URLs have the same ids.
     fn has_mixed_processes(&self) -> bool {
-        let up = self.current_members();
-        up.clone().any(|member| member.has_mixed_processes || member.ids.len() > 1)
-            || up.tuple_combinations().any(|(a, b)| {
-                !a.ids.is_empty() && a.ids == b.ids && has_two_processes(a.started_at, b.started_at)
-            })
+        if self.current_members().any(|member| member.has_mixed_processes || member.ids.len() > 1) {
+            return true;
+        }
+        self.current_members().tuple_combinations().any(|(a, b)| {
+            !a.ids.is_empty() && a.ids == b.ids && has_two_processes(a.started_at, b.started_at)
+        })
     }
 
     /// Also returns a line if the labels seem to mix clusters or members.
@@ -261,6 +269,7 @@ impl ClusterAnswers {
         let mut signs = self.alarm_signs;
         let targets = self.members.iter().filter(|(_, member)| !member.has_disappeared());
         let mut rows = Vec::new();
+        // Failed scrapes come last. Among the others, targets without a leader come first.
         for (instance, member) in targets.sorted_by_key(|(_, m)| (m.failed_at.is_some(), !m.has_no_leader)) {
             let id = member.ids.first().copied();
             let name = member_name(&member.pod, instance);
@@ -275,8 +284,10 @@ impl ClusterAnswers {
             rows.push(row_from_sample(id, &name, scraped_at, &sample));
         }
         // Two jobs or addresses can lead to the same member.
+        // The first row with its id, or else with its name, stays.
         let mut rows = rows.into_iter().unique_by(|m| m.id.ok_or_else(|| m.name.clone())).collect_vec();
         self.add_reported_peers(&mut rows, scraped_at);
+        // A responding member needs an id. Without `etcd_server_id`, it gets the number of its row.
         for (number, row) in (1..).zip(&mut rows).filter(|(_, row)| row.state.is_responding()) {
             row.id.get_or_insert(MemberId(number));
         }

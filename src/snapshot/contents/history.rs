@@ -67,10 +67,14 @@ fn last_write(file: &Snapshot, max_revision: Revision) -> Option<WriteSample> {
 }
 
 /// Compares the newest records that both files can have.
+///
+/// The histories differ if a record has other bytes in the other file, or if it is missing there and no
+/// compaction can have removed it.
 pub fn compare_history(a: &Snapshot, b: &Snapshot) -> Result<HistoryComparison, Damage> {
-    let mut files = [(current_revision(a), a), (current_revision(b), b)];
-    files.sort_by_key(|(revision, _)| *revision);
-    let [(end, older), (_, newer)] = files;
+    let revision_a = current_revision(a);
+    let revision_b = current_revision(b);
+    let (older, newer) = if revision_a <= revision_b { (a, b) } else { (b, a) };
+    let end = revision_a.min(revision_b);
     let max_key = end_of(end);
     let compacted = compact_revision(older);
     let is_compacted_further = finished_compact_revision(newer) >= compacted;
@@ -84,12 +88,16 @@ pub fn compare_history(a: &Snapshot, b: &Snapshot) -> Result<HistoryComparison, 
         // No later record replaces the first one, or those that a later compaction has kept.
         let was_live = i == 0 || is_compacted_further;
         // The empty record of `--bump-revision` belongs to no key.
-        let must_exist = at.main > compacted.0 || was_live && !at.tombstone && !record.is_empty();
+        let is_put = !at.tombstone && !record.is_empty();
+        let must_exist = at.main > compacted.0 || (was_live && is_put);
         let nearest = last_entry_with_reader(older, &mut reader, b"key", &key)?;
-        match nearest.filter(|(found, _)| *found == key) {
-            Some((_, found)) if found == record => result = HistoryComparison::Same,
-            None if !must_exist => {}
-            _ => return Ok(HistoryComparison::DiffersAt(Revision(at.main))),
+        if let Some((_, older_record)) = nearest.filter(|(found, _)| *found == key) {
+            if older_record != record {
+                return Ok(HistoryComparison::DiffersAt(Revision(at.main)));
+            }
+            result = HistoryComparison::Same;
+        } else if must_exist {
+            return Ok(HistoryComparison::DiffersAt(Revision(at.main)));
         }
         if let Some(kv) = KeyValue::read(&record).filter(|kv| !kv.key.is_empty()) {
             oldest_records.insert(kv.key.to_vec(), key.clone());
@@ -100,7 +108,8 @@ pub fn compare_history(a: &Snapshot, b: &Snapshot) -> Result<HistoryComparison, 
     for entry in entries_from_end(older, b"key", end_of(end)).take(MAX_COMPARED_RECORDS) {
         let (key, record) = entry?;
         let (Some(at), Some(kv)) = (RevisionKey::read(&key), KeyValue::read(&record)) else { continue };
-        if oldest_records.get(kv.key).is_some_and(|kept| *kept < key) && !compared.contains(&key) {
+        let newer_has_earlier_record = oldest_records.get(kv.key).is_some_and(|kept| *kept < key);
+        if newer_has_earlier_record && !compared.contains(&key) {
             return Ok(HistoryComparison::DiffersAt(Revision(at.main)));
         }
     }
