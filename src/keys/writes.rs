@@ -4,7 +4,7 @@
 //! So at its limit the watch is closed, and a new one starts after a pause, at the current revision.
 //! If that happens again, the writes before a pause are the sample for the revisions during it.
 //!
-//! Example: a pause skips 900 revisions. If the next sample has writes and also ends in a pause, it stands
+//! Example: a first pause skips 900 revisions. If the next sample has writes and also ends in a pause, it stands
 //! for the revisions of both pauses. Otherwise the 900 revisions count as missed.
 
 use std::time::Duration;

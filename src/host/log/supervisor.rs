@@ -91,7 +91,7 @@ pub(crate) fn read_supervisor(
     Some(report)
 }
 
-/// Reads the last minutes of a started unit, and the whole boot of any other unit.
+/// Reads the newest lines: of the last minutes for a started unit, and of this boot for any other unit.
 fn read_journal(report: &SupervisorReport) -> String {
     let period = if report.is_started() {
         format!("--since=-{}s", MAX_START_ERROR_AGE.as_secs())
