@@ -9,7 +9,7 @@
 //! | text | shown | source |
 //! |---|---|---|
 //! | `fsync takes 1.2 s on m1` | in the line, also in plans and recordings | the rule: `statement` |
-//! | `top consumer: export.service` | after the line, only on screens | the context: the culprit |
+//! | `top consumer: export.service` | after the line, but not in plans and recordings | the context: the culprit |
 //! | `export.service writes 118 MiB/s to the disk of m1` | always, below the line | the context: an observation |
 //! | the metric and its limits | on request (`--explain`, the key `e`) | the rule: `evidence` |
 

@@ -1,7 +1,8 @@
 //! Makes one finding of each incident. Rules do not read each other, so only this module sees all findings.
 //!
 //! Example: the rules find slow fsyncs on m1, and slow requests on m1. The requests become an effect of the
-//! fsyncs (`merge`). The finding then gets the program that writes to that disk (`culprit`), and the step to stop it.
+//! fsyncs (`merge`). The finding then gets the program that writes to that disk (`culprit`), and the step
+//! to stop it.
 
 mod culprit;
 mod load;
@@ -24,14 +25,19 @@ pub(super) use self::saturation::raise_saturation;
 pub(super) fn combine(input: &Evidence<'_>, mut found: Vec<Finding>) -> Vec<Finding> {
     outage::drop_needless_recovery(input.view, &mut found);
     for finding in &mut found {
-        finding.context.settings = settings::find_settings(input, finding);
+        // A finding that does not last now keeps the limits and the load that the tracker has stored.
+        if finding.life.is_lasting() {
+            finding.context.settings = settings::find_settings(input, finding);
+        }
         settings::respell_flags(input.view, finding);
     }
     let mut findings = merge(input.view, found);
     for finding in &mut findings {
         finding.context.resource = culprit::search_consumers(input, finding);
         culprit::share_with_parts(input, finding);
-        finding.context.load = load::find_source(input, finding);
+        if finding.life.is_lasting() {
+            finding.context.load = load::find_source(input, finding);
+        }
         if let Some(report) = &finding.context.resource {
             finding.next.insert_after_actions(report.steps.clone());
         }

@@ -1,9 +1,9 @@
 //! Remembers the id, the members and the revision of a cluster between runs.
 //! A cluster that has lost its data is healthy in every other respect.
 //!
-//! A poll contradicts the memory if it has another cluster id, if the leader has a lower revision
-//! even with its pending entries, or if
-//! the former data directory has writes that the current one lacks. A second poll must confirm the change.
+//! A poll contradicts the memory if it has another cluster id, if the leader has a lower revision even with
+//! its pending entries, or if the former data directory has writes that the current one lacks.
+//! A second poll must confirm the change.
 //! With an alarm, the change stays until the user accepts it, the old cluster is back,
 //! or etcdtop has restored the member.
 //!

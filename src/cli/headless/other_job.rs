@@ -1,6 +1,7 @@
 //! The same cron line runs on every host of a cluster, so a job often finds the lock of another one.
 //!
 //! A routine job waits while the holder of the lock shows signs of life, and gives up after 30 s without one.
+//! Signs of life of a member operation do not count.
 //! It is skipped if the holder does all of its work.
 //!
 //! Example: `defrag --yes` starts on three hosts. One job gets the lock, and defragments all members.

@@ -3,6 +3,7 @@
 //! The rule:
 //! 1. The cause or the signal of the finding names the resource. A member that only responds late is suspected
 //!    to wait for its disk (an fsync of 100 ms or more), or else for a CPU.
+//!    A hung member that gets almost no CPU time is always suspected to wait for a CPU.
 //! 2. Only a member of this host gets a culprit. For the disk or the CPUs of another host, a step says to look there.
 //! 3. The culprit is the top consumer that stands out now (`HostUsage::culprit`).
 //!    A full disk gets no new culprit, nor does an etcd that its own CPU limit throttles.

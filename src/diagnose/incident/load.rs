@@ -26,9 +26,6 @@ use crate::model::{Bytes, MemberView, Sentence, sentence};
 pub(super) fn find_source(input: &Evidence<'_>, finding: &Finding) -> LoadReport {
     let mut report = LoadReport::default();
     let Pane::Clients(order) = finding.shown_pane() else { return report };
-    if !finding.life.is_lasting() {
-        return report;
-    }
     let mut top = TopLoad::default();
     if let Some((m, client)) = top_client(input, finding, order)
         && is_main_client(input, finding, client, order)

@@ -1,7 +1,7 @@
 //! Gives a lasting finding the values and the files of the settings that it is about.
 //!
 //! Those are the settings that its rule, its signal, its cause or its steps name. Only the member of this host has
-//! known files, so a finding about other members gets none.
+//! known files, so a finding about other members gets at most the limits in effect.
 //!
 //! Example: the member of this host is throttled. The finding gets `m1 has CPUQuota=10% in FILE`.
 //! That setting is a limit, so it also follows the line of the finding.
@@ -19,9 +19,6 @@ use crate::model::{ClusterEvidence, MemberView, Part, sentence};
 
 pub(super) fn find_settings(input: &Evidence<'_>, finding: &Finding) -> SettingsReport {
     let mut report = SettingsReport::default();
-    if !finding.life.is_lasting() {
-        return report;
-    }
     let view = input.view;
     let names = setting_names(input, finding);
     // A signal has only the share of a limit, and a log has no value at all.

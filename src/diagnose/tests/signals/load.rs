@@ -5,7 +5,10 @@ use std::sync::Arc;
 use itertools::Itertools;
 
 use super::{Cluster, DAY, m2, method, observed, problems, reading, values};
+use crate::diagnose::evidence::{Evidence, Sources};
+use crate::diagnose::finding::life::LifeStage;
 use crate::diagnose::history::ClusterHistory;
+use crate::diagnose::incident::combine;
 use crate::diagnose::readings::resources::{MemberLoad, member_load};
 use crate::diagnose::readings::{calls_by_method, read_signals};
 use crate::diagnose::tests::history::{always, at, extend_history, found, ms};
@@ -46,6 +49,18 @@ fn large_read_is_a_note_only_while_it_is_repeated() {
         let expected = Vec::from_iter(is_found.then(|| ("large_reads m2 19 MiB".to_owned(), Severity::Note)));
         assert_eq!(found.iter().map(|f| (values(f), f.severity)).collect_vec(), expected, "{ages:?} {mib}");
         assert!(found.iter().all(|f| f.line_details() == ["slow: list /registry/pods/"]), "{found:?}");
+    }
+}
+
+#[test]
+fn load_stays_in_the_line_of_a_finding_that_does_not_last_now() {
+    let cluster = observed(DAY, 5, |_, view| log_lists(view, &[13, 8, 3], 19, RequestKind::List));
+    let (view, history) = &cluster;
+    let input = Evidence { view, history, sources: &Sources::default(), signals: &[] };
+    for stage in [LifeStage::Recurring, LifeStage::Unknown] {
+        let mut findings = found(&cluster);
+        findings[0].life.stage = stage;
+        assert_eq!(combine(&input, findings)[0].line_details(), ["slow: list /registry/pods/"]);
     }
 }
 
