@@ -153,7 +153,7 @@ fn verdict_event(view: &ClusterView, verdict: &Verdict, other_events: &[Event]) 
     let line = if needs_reason(verdict, other_events) {
         sentence!("{headline}: {}", reason)
     } else if let Some(outage @ Outage::QuorumLost { .. }) = view.outage() {
-        sentence!("{headline}: {outage}")
+        sentence!("{headline}: {}", outage.to_string())
     } else {
         headline.into()
     };

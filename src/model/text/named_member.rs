@@ -1,7 +1,5 @@
 //! Members as parts of a sentence.
 
-use std::fmt;
-
 use itertools::Itertools;
 use serde::{Deserialize, Serialize};
 
@@ -38,12 +36,6 @@ impl NamedMember {
     }
 }
 
-impl fmt::Display for NamedMember {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.label())
-    }
-}
-
 /// Some members. They are shown as `m1, m2`, or as `all members`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct MemberGroup {
@@ -57,11 +49,11 @@ impl From<Vec<NamedMember>> for MemberGroup {
     }
 }
 
-impl fmt::Display for MemberGroup {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl MemberGroup {
+    pub(super) fn label(&self) -> String {
         if self.is_whole_cluster {
-            return f.write_str("all members");
+            return "all members".into();
         }
-        write!(f, "{}", self.members.iter().format(", "))
+        self.members.iter().map(NamedMember::label).join(", ")
     }
 }

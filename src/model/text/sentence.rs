@@ -1,6 +1,7 @@
 //! Text with parts: words, members, values, keys and commands. It becomes a string only when it is shown.
 
-use std::cell::RefCell;
+use std::borrow::Cow;
+use std::cell::Cell;
 use std::fmt;
 
 use itertools::Itertools;
@@ -13,12 +14,11 @@ use crate::model::UntrustedText;
 
 /// Builds a [`Sentence`] as `format!` builds a string: `sentence!("{} has {free} free", m)`.
 ///
-/// Each `{}` takes a member, a [`Part`] or another sentence, and keeps its parts. Each `{name}` becomes words.
+/// A member, a [`Part`] or another sentence keeps its parts, both in `{}` and in `{name}`. All else becomes
+/// words. To get only the words of a sentence, pass its `to_string()`.
 macro_rules! sentence {
     ($format:literal $(, $part:expr)* $(,)?) => {{
-        let writer = $crate::model::text::sentence::SentenceWriter::default();
-        writer.write(format_args!($format $(, writer.argument($part))*));
-        writer.finish()
+        $crate::model::Sentence::from_format(format_args!($format $(, Into::<$crate::model::Sentence>::into($part))*))
     }};
 }
 pub(crate) use sentence;
@@ -58,6 +58,24 @@ impl Part {
             Self::Words(words) => words.is_empty(),
             Self::Members(group) => group.members.is_empty(),
             _ => false,
+        }
+    }
+
+    fn text(&self) -> Cow<'_, str> {
+        match self {
+            Self::Words(text)
+            | Self::Value(text)
+            | Self::Key(text)
+            | Self::Command(text)
+            | Self::Detail(text) => text.into(),
+            Self::Flag(name) => format!("--{name}").into(),
+            Self::Member(member) => member.label().into(),
+            Self::Cluster(name) => format!(" of {name}").into(),
+            Self::Members(_) | Self::Place(_) | Self::Affected(_) => self
+                .as_group()
+                .map(|(words, group)| format!("{words}{}", group.label()))
+                .unwrap_or_default()
+                .into(),
         }
     }
 
@@ -110,19 +128,19 @@ impl Part {
 
 impl fmt::Display for Part {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Words(text)
-            | Self::Value(text)
-            | Self::Key(text)
-            | Self::Command(text)
-            | Self::Detail(text) => f.write_str(text),
-            Self::Flag(name) => write!(f, "--{name}"),
-            Self::Member(member) => member.fmt(f),
-            Self::Cluster(name) => write!(f, " of {name}"),
-            Self::Members(_) | Self::Place(_) | Self::Affected(_) => {
-                self.as_group().map_or(Ok(()), |(words, group)| write!(f, "{words}{group}"))
-            }
-        }
+        Sentence::from(self).fmt(f)
+    }
+}
+
+impl fmt::Display for NamedMember {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        Sentence::from(self).fmt(f)
+    }
+}
+
+impl fmt::Display for MemberGroup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        Part::Members(self.clone()).fmt(f)
     }
 }
 
@@ -165,6 +183,14 @@ impl From<StoredSentence> for Sentence {
 }
 
 impl Sentence {
+    /// See [`sentence!`].
+    pub(crate) fn from_format(arguments: fmt::Arguments<'_>) -> Self {
+        let mut writer = SentenceWriter(Self::default());
+        // Only a broken `Display` can fail.
+        let _ = fmt::write(&mut writer, arguments);
+        writer.0
+    }
+
     /// Returns the items with `separator` between them.
     pub fn join(items: impl IntoIterator<Item: Into<Self>>, separator: &str) -> Self {
         let items = Itertools::intersperse(items.into_iter().map(Into::into), separator.into());
@@ -296,21 +322,17 @@ impl Sentence {
 
     /// Returns whether the sentences differ at most in their values.
     pub(crate) fn is_same_statement(&self, other: &Self) -> bool {
-        let [own, other] =
-            [self, other].map(|s| s.parts.iter().filter(|part| !matches!(part, Part::Value(_))));
-        own.eq(other)
+        self.parts_without_values().eq(other.parts_without_values())
+    }
+
+    fn parts_without_values(&self) -> impl Iterator<Item = &Part> {
+        self.parts.iter().filter(|part| !matches!(part, Part::Value(_)))
     }
 
     /// Sets each [`Part::VALUE`].
     #[must_use]
     pub(crate) fn with_value(self, value: &str) -> Self {
         self.map_parts(|part| if part == Part::VALUE { Part::Value(value.into()) } else { part })
-    }
-}
-
-impl fmt::Display for Sentence {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.parts.iter().join(""))
     }
 }
 
@@ -350,40 +372,33 @@ impl<T: Clone + Into<Self>> From<&T> for Sentence {
     }
 }
 
-/// Collects the output of `format_args!` for [`sentence!`]. An argument adds its parts when its turn comes.
-#[derive(Debug, Default)]
-pub(crate) struct SentenceWriter(RefCell<Sentence>);
+thread_local! {
+    /// A `Formatter` passes only text to its writer. So a sentence offers its parts here, during one empty write.
+    /// A [`SentenceWriter`] takes them. Any other writer, such as that of `to_string`, leaves them and gets text.
+    static OFFERED_PARTS: Cell<Option<Sentence>> = const { Cell::new(None) };
+}
 
-impl SentenceWriter {
-    pub fn argument(&self, parts: impl Into<Sentence>) -> impl fmt::Display {
-        Argument { writer: self, parts: parts.into() }
-    }
-
-    pub fn write(mut self: &Self, arguments: fmt::Arguments<'_>) {
-        // Only a broken `Display` can fail.
-        let _ = fmt::write(&mut self, arguments);
-    }
-
-    pub fn finish(self) -> Sentence {
-        self.0.into_inner()
+impl fmt::Display for Sentence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        OFFERED_PARTS.set(Some(self.clone()));
+        let result = f.write_str("");
+        let is_taken = OFFERED_PARTS.take().is_none();
+        if is_taken {
+            return result;
+        }
+        f.pad(&self.parts.iter().map(Part::text).collect::<String>())
     }
 }
 
-impl fmt::Write for &SentenceWriter {
+/// Collects the output of `format_args!` for [`sentence!`].
+struct SentenceWriter(Sentence);
+
+impl fmt::Write for SentenceWriter {
     fn write_str(&mut self, words: &str) -> fmt::Result {
-        self.0.borrow_mut().push(words);
-        Ok(())
-    }
-}
-
-struct Argument<'a> {
-    writer: &'a SentenceWriter,
-    parts: Sentence,
-}
-
-impl fmt::Display for Argument<'_> {
-    fn fmt(&self, _: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.writer.0.borrow_mut().push(&self.parts);
+        match OFFERED_PARTS.take() {
+            Some(parts) => self.0.push(parts),
+            None => self.0.push(words),
+        }
         Ok(())
     }
 }
@@ -428,7 +443,7 @@ mod tests {
     use crate::testing::healthy;
 
     #[test]
-    fn arguments_stay_parts_and_names_become_words() {
+    fn members_and_parts_stay_parts_and_other_values_become_words() {
         let (view, count) = (healthy(1), 2);
         let inner = sentence!("run {}", Part::Command("ls".into()));
         let expected = [
@@ -437,6 +452,24 @@ mod tests {
             Part::Command("ls".into()),
         ];
         assert_eq!(sentence!("{} has {count}: {}", &view.members[0], inner).parts(), expected);
+    }
+
+    #[test]
+    fn named_argument_keeps_its_parts() {
+        let member = NamedMember::from_name(&"m1".into());
+        let command = Part::Command("ls".into());
+        let inner = sentence!("on {}", &member);
+        let expected = sentence!("{}: run {} {}", &member, &command, &inner);
+        assert_eq!(expected.parts().len(), 5);
+        assert_eq!(sentence!("{member}: run {command} {inner}").parts(), expected.parts());
+    }
+
+    #[test]
+    fn string_that_is_made_while_a_sentence_is_written_has_the_words() {
+        let member = NamedMember::from_name(&"m1".into());
+        let loud = [&member].into_iter().format_with("", |m, write| write(&m.to_string().to_uppercase()));
+        let line = sentence!("{loud} is {}", format!("{member:>3}"));
+        assert_eq!(line.parts(), [Part::Words("M1 is  m1".into())]);
     }
 
     #[test]
