@@ -46,8 +46,9 @@ pub fn draw(state: &State, area: Rect, buffer: &mut Buffer) -> FrameLayout {
 }
 
 fn draw_dashboard(state: &State, area: Rect, surface: &mut Surface) {
-    let [guide, time_bar] = [state.session.demo.is_some(), state.mode.replay().is_some()].map(u16::from);
-    let heights = [Length(3), Fill(1), Length(guide), Length(time_bar), Length(2)];
+    let guide_rows = u16::from(state.session.demo.is_some());
+    let time_bar_rows = u16::from(state.mode.replay().is_some());
+    let heights = [Length(3), Fill(1), Length(guide_rows), Length(time_bar_rows), Length(2)];
     let [header, body, guide, time_bar, footer] = area.layout(&Layout::vertical(heights));
     match &state.mode {
         DashboardMode::Fleet(fleet) => screens::fleet::draw_header(state, fleet, header, surface),

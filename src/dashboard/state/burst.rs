@@ -85,7 +85,7 @@ impl KeyBurst {
             Some(at) if is_text(key) => now.duration_since(at),
             _ => Duration::MAX,
         };
-        self.text_at = is_text(key).then_some(now);
+        self.text_at = if is_text(key) { Some(now) } else { None };
         if !is_text(key) || self.queue.len() < MAX_KEYS {
             self.queue.push_back(QueuedInput { message: Message::Key(key), gap });
         }
@@ -194,8 +194,10 @@ fn is_final(state: &State, key: Key) -> bool {
 
 /// Returns whether the key is harmless even as a character of a paste.
 fn can_act_at_once(state: &State, key: Key) -> bool {
+    if state.has_text_field() {
+        return !is_line_end(key);
+    }
     match state.overlay {
-        _ if state.has_text_field() => !is_line_end(key),
         Some(Overlay::ConfirmQuit | Overlay::MemberMenu(_) | Overlay::LabMenu(_)) => false,
         _ => is_navigation(state, key),
     }

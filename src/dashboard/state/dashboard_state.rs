@@ -30,7 +30,8 @@ use crate::advice::next_step::{Means, NextStep};
 use crate::config::ThemeName;
 use crate::diagnose::history::past::PAST_SPAN;
 use crate::diagnose::history::{COARSE_SPAN, FINE_SPAN};
-use crate::diagnose::{Finding, RuleId};
+use crate::diagnose::{Finding, Pane, RuleId};
+use crate::lab::view::diagram::Diagram;
 use crate::model::cluster::event::EventKind;
 use crate::model::ids::cluster_name;
 use crate::model::keys::KeyGroup;
@@ -162,8 +163,12 @@ impl Lists {
     /// Case is ignored. A filter that starts with `!` hides the rows with its text.
     pub(super) fn matches(&self, list: ListId, row_text: impl FnOnce() -> String) -> bool {
         let filter = self.filter(list);
-        let (is_wanted, text) = filter.strip_prefix('!').map_or((true, filter), |text| (false, text));
-        text.is_empty() || row_text().to_lowercase().contains(&text.to_lowercase()) == is_wanted
+        let text = filter.strip_prefix('!').unwrap_or(filter);
+        if text.is_empty() {
+            return true;
+        }
+        let has_text = row_text().to_lowercase().contains(&text.to_lowercase());
+        if filter.starts_with('!') { !has_text } else { has_text }
     }
 }
 
@@ -321,6 +326,21 @@ impl State {
         self.keys.opened.last().filter(|group| !group.is_prefix)
     }
 
+    /// Returns whether the page keys open the list of leases. That does not depend on the size of the terminal.
+    pub(crate) fn has_lease_pages(&self) -> bool {
+        let has_leases = matches!(&self.shown.leases, Some(Ok(list)) if !list.first.is_empty());
+        if self.screen != Screen::Internals || !has_leases {
+            return false;
+        }
+        // The evidence of a finding, a lesson, or a diagram takes the place of the leases.
+        let evidence = self.charts.evidence.as_ref().map(|shown| shown.finding.shown_pane());
+        if matches!(evidence, Some(Pane::Sizes(_))) || self.shown.lesson().is_some() {
+            return false;
+        }
+        let diagram = self.shown.coach.as_ref().and_then(|coach| coach.diagram.as_ref());
+        matches!(diagram, None | Some(Diagram::Logs(_)))
+    }
+
     pub(super) fn update_key_table(&mut self) {
         let has_table = self.screen == Screen::Keys && self.opened_key().is_none();
         self.keys.table = if has_table {
@@ -414,16 +434,23 @@ impl State {
         };
         let known = observation.history().chart_span();
         let wanted = if self.screen == Screen::Internals { known } else { known.min(FINE_SPAN) };
-        let since = self.charts.evidence.as_ref().and_then(|shown| shown.since);
-        self.span_for(since.map_or(wanted, |since| self.time_with_lead(since).max(wanted)))
+        match self.charts.evidence.as_ref().and_then(|shown| shown.since) {
+            // The chart of a finding shows its start.
+            Some(since) => self.span_for(self.time_with_lead(since).max(wanted)),
+            None => self.span_for(wanted),
+        }
     }
 
     /// Selects the next longer span. After a full round, the axis grows again.
     pub(super) fn zoom(&mut self) {
         let spans = self.chart_spans();
-        let position = |span| spans.iter().position(|other| span <= *other).unwrap_or(0);
-        let next = (position(self.chart_span()) + 1) % spans.len();
-        self.charts.zoom = (next != position(self.growing_span())).then_some(spans[next]);
+        let next = (self.position_of_span(self.chart_span()) + 1) % spans.len();
+        let is_full_round = next == self.position_of_span(self.growing_span());
+        self.charts.zoom = if is_full_round { None } else { Some(spans[next]) };
+    }
+
+    fn position_of_span(&self, span: Duration) -> usize {
+        self.chart_spans().iter().position(|other| span <= *other).unwrap_or(0)
     }
 
     fn chart_spans(&self) -> &'static [Duration] {

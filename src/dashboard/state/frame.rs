@@ -1,4 +1,6 @@
 //! Facts that only drawing knows. The event loop stores them in the state after each frame.
+//!
+//! They limit a scroll position, and say what is under the mouse or the cursor. They never choose the action of a key.
 
 use jiff::Timestamp;
 use ratatui::layout::Rect;
@@ -13,7 +15,7 @@ pub struct FrameLayout {
     pub max_scroll: u16,
     /// The list starts at this row. It changes only when the selection leaves the visible rows.
     pub first_row: usize,
-    /// The scroll position of the explanation selects this finding.
+    /// The cursor of the explanation is on this finding. That depends on how its texts are wrapped.
     pub selected_finding: Option<FindingKey>,
     pub targets: Vec<(Rect, ClickTarget)>,
 }

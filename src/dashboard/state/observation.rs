@@ -122,9 +122,8 @@ impl Observation {
     /// Updates [`Self::largest_db`] with a view that is not shown yet.
     pub(super) fn track_largest_db(&mut self, view: &ClusterView) {
         let is_other_cluster = view.cluster_id.zip(self.view.cluster_id).is_some_and(|(new, old)| new != old);
-        let earlier = (!is_other_cluster).then_some(self.largest_db);
-        self.largest_db =
-            view.members.iter().filter_map(MemberView::db_size).chain(earlier).max().unwrap_or_default();
+        let largest = view.members.iter().filter_map(MemberView::db_size).max().unwrap_or_default();
+        self.largest_db = if is_other_cluster { largest } else { largest.max(self.largest_db) };
     }
 
     /// Updates [`Self::member_numbers`] with a view that is not shown yet.

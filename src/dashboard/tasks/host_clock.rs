@@ -18,6 +18,9 @@ impl HostClock {
         let since_boot = SignedDuration::try_from(time_since_boot()).ok()?;
         let ahead = Timestamp::now().as_duration() - since_boot;
         let by = ahead - self.ahead.replace(ahead)?;
-        (by.abs() >= MIN_CLOCK_JUMP).then_some(by)
+        if by.abs() < MIN_CLOCK_JUMP {
+            return None;
+        }
+        Some(by)
     }
 }

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use crate::dashboard::state::observation::{LeaseError, LeaseResult};
 use crate::etcd::EtcdError;
 use crate::keys::{KeyReader, KeysError, MemberReader};
-use crate::model::MemberState;
+use crate::model::{ClusterView, MemberState};
 
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a read is so many times as long as the read, because the leader sorts all leases for each
@@ -33,11 +33,7 @@ async fn read_leases(reader: KeyReader, results: watch::Sender<LeaseResult>) {
         sleep(std::mem::replace(&mut pause, MIN_INTERVAL)).await;
         let view = reader.poll.view();
         let Some(leader) = view.leader_view().filter(|m| m.state.is_responding()) else {
-            let reason = match view.leader_view() {
-                Some(m) if m.state == MemberState::OutOfReach => LeaseError::LeaderOutOfReach(m.label()),
-                _ if view.members.iter().any(|m| m.state == MemberState::Auth) => LeaseError::Authentication,
-                _ => LeaseError::NoLeader,
-            };
+            let reason = explain_missing_leader(&view);
             results.send_modify(|result| *result = Err(reason));
             continue;
         };
@@ -50,7 +46,9 @@ async fn read_leases(reader: KeyReader, results: watch::Sender<LeaseResult>) {
             let list = member.connection.lease_list(member.timeout).await.map_err(|e| member.error(e));
             pause = pause.max(started_at.elapsed().min(Duration::from_secs(1)) * PAUSE_FACTOR);
             // After an error, the next read uses a new connection.
-            open = list.is_ok().then_some(member);
+            if list.is_ok() {
+                open = Some(member);
+            }
             list
         };
         let result = list.await.map_err(|error| match error {
@@ -63,4 +61,16 @@ async fn read_leases(reader: KeyReader, results: watch::Sender<LeaseResult>) {
         }
         results.send_modify(|old| *old = result);
     }
+}
+
+fn explain_missing_leader(view: &ClusterView) -> LeaseError {
+    if let Some(leader) = view.leader_view()
+        && leader.state == MemberState::OutOfReach
+    {
+        return LeaseError::LeaderOutOfReach(leader.label());
+    }
+    if view.members.iter().any(|m| m.state == MemberState::Auth) {
+        return LeaseError::Authentication;
+    }
+    LeaseError::NoLeader
 }

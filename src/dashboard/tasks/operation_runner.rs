@@ -111,7 +111,7 @@ impl OperationRunner {
     /// Reads the journal of a cluster; [`Self::next`] returns it.
     pub(crate) fn read(&mut self, cluster: ClusterId) {
         self.known = None;
-        self.again = self.reading.is_some().then_some(cluster);
+        self.again = if self.reading.is_some() { Some(cluster) } else { None };
         self.read_if_changed(cluster);
     }
 

@@ -1,4 +1,10 @@
 //! The footer: the screens, and important keys, a message or the filter.
+//!
+//! It offers at most 8 keys, in this order: help, stop, the next step of the worst finding, the lab, the keys of
+//! a replay, and the keys of the screen. It leaves out a disabled key. It also leaves out a key of the screen for a
+//! change that is useless or risky during an incident.
+//!
+//! Example: with a NOSPACE alarm, `R recover` follows `? help`. Without a quorum, `c compact` is not offered.
 
 use itertools::Itertools;
 use ratatui::layout::Constraint::Length;
@@ -18,6 +24,7 @@ use crate::dashboard::state::keymap::{ACTIONS, Action, Group, action};
 use crate::dashboard::state::panes::fleet::FleetAccess;
 use crate::dashboard::state::screen::{SCREENS, Screen};
 use crate::dashboard::state::{ActionId, DashboardMode, State};
+use crate::diagnose::Finding;
 use crate::model::cluster::verdict::assess_cluster;
 use crate::model::{MemberState, VerdictKind};
 
@@ -31,14 +38,16 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     let [top, bottom] = area.layout(&Layout::vertical([Length(1); 2]));
     let toast =
         state.toasts.current.as_ref().map(|t| styled(&t.text, if t.is_error { WARNING } else { BOLD }));
-    match toast {
-        _ if state.lists.is_editing || !state.filter().is_empty() => {
-            surface.line(bottom, filter_line(state, toast, area.width));
-        }
+    if state.lists.is_editing || !state.filter().is_empty() {
+        surface.line(bottom, filter_line(state, toast, area.width));
+    } else if let Some(text) = toast {
         // A long message covers the tabs, so that it is not cut.
-        Some(text) if width(&text) > area.width => return surface.lines(area, wrap_to(text, area.width, 2)),
-        Some(text) => surface.line(bottom, text),
-        None => draw_keys(state, bottom, surface),
+        if width(&text) > area.width {
+            return surface.lines(area, wrap_to(text, area.width, 2));
+        }
+        surface.line(bottom, text);
+    } else {
+        draw_keys(state, bottom, surface);
     }
     draw_tabs(state, top, surface);
 }
@@ -53,36 +62,57 @@ fn filter_line(state: &State, toast: Option<StyledLine>, columns: u16) -> Styled
         format!("{} clear", state.keymap.first(ActionId::Back))
     };
     let end = toast.unwrap_or_else(|| muted(format!("{} of {} rows   {keys}", list.rows.len(), list.total)));
-    spans![key("/"), bold(text), state.lists.is_editing.then(|| styled(" ", BADGE)), "   ", end]
+    let cursor = if state.lists.is_editing { " " } else { "" };
+    spans![key("/"), bold(text), styled(cursor, BADGE), "   ", end]
 }
 
-/// Returns the keys that help now, the most important first: stop the operation, the next step of the worst
-/// finding, the keys of a replay, and those of the screen. Keys that do nothing now are only in the help.
+/// Returns the keys that help now, the most important first.
 fn helpful_actions(state: &State) -> Vec<&'static Action> {
     let finding = worst_finding::explained_finding(state);
     let is_incident = state.shown.verdict.kind.is_incident();
+    let mut ids = vec![ActionId::Help, ActionId::Stop];
+    // The Overview shows only a part of the log of an operation.
+    if state.screen == Screen::Overview && state.shown.operations.running().is_some() {
+        ids.push(ActionId::Show(Screen::Log));
+    }
+    if let Some(finding) = finding
+        && let Some(next) = state.step_action(&worst_finding::current_steps(state, finding).0)
+    {
+        // Outside an incident, the keys for the daily work keep their places.
+        let is_main_key = screen_keys(state).iter().take(MAIN_KEYS).contains(&next);
+        if is_incident || !is_main_key {
+            ids.push(next);
+        }
+    }
+    if is_incident {
+        ids.push(ActionId::Explain);
+    }
+    // In a lesson, the coach shows the keys of the lab.
+    if state.shown.lesson().is_none() {
+        ids.push(ActionId::LabMenu);
+    }
+    if state.mode.has_recorded_data() {
+        ids.extend(ACTIONS.iter().filter(|a| a.group == Group::Replay).map(|a| a.id));
+    }
+    let mut actions = ids.into_iter().filter_map(action).collect_vec();
+    actions.extend(actions_of_screen(state, finding));
+    actions.retain(|a| a.id != ActionId::Show(state.screen) && a.disabled_reason(state).is_none());
+    actions.into_iter().unique_by(|a| a.id).collect()
+}
+
+fn actions_of_screen(state: &State, finding: Option<&Finding>) -> Vec<&'static Action> {
     let keys = screen_keys(state);
     let (main_keys, other_keys) = keys.split_at(keys.len().min(MAIN_KEYS));
-    // The keys for the daily work keep their places.
-    let next = finding
-        .and_then(|f| state.step_action(&worst_finding::current_steps(state, f).0))
-        .filter(|id| is_incident || !main_keys.contains(id));
-    let of_finding = next.into_iter().chain(is_incident.then_some(ActionId::Explain)).filter_map(action);
-    let of_replay = ACTIONS.iter().filter(|a| a.group == Group::Replay && state.mode.has_recorded_data());
-    let about_finding = finding.into_iter().flat_map(|_| &[ActionId::Explain, ActionId::ShowEvidence]);
-    // In a lesson, the coach shows the keys of the lab.
-    let has_lesson = state.shown.lesson().is_some();
-    let of_lab = if has_lesson { None } else { action(ActionId::LabMenu) };
-    let shell = if has_lesson { None } else { Some(&ActionId::LabShell) };
-    let of_screen = main_keys.iter().chain(about_finding).chain(shell).chain(other_keys).chain(COMMON_KEYS);
-    let of_screen = of_screen.filter_map(|id| action(*id)).filter(|action| can_help(state, action));
-    let all = [ActionId::Help, ActionId::Stop].into_iter().filter_map(action);
-    // The Overview shows a part of the log.
-    let has_steps = state.screen == Screen::Overview && state.shown.operations.running().is_some();
-    let of_operation = if has_steps { action(ActionId::Show(Screen::Log)) } else { None };
-    let all = all.chain(of_operation).chain(of_finding).chain(of_lab).chain(of_replay).chain(of_screen);
-    let possible = all.filter(|a| a.id != ActionId::Show(state.screen) && a.disabled_reason(state).is_none());
-    possible.unique_by(|a| a.id).collect()
+    let mut ids = main_keys.to_vec();
+    if finding.is_some() {
+        ids.extend([ActionId::Explain, ActionId::ShowEvidence]);
+    }
+    if state.shown.lesson().is_none() {
+        ids.push(ActionId::LabShell);
+    }
+    ids.extend(other_keys);
+    ids.extend(COMMON_KEYS);
+    ids.into_iter().filter_map(action).filter(|action| can_help(state, action)).collect()
 }
 
 fn screen_keys(state: &State) -> &'static [ActionId] {
@@ -99,18 +129,23 @@ fn screen_keys(state: &State) -> &'static [ActionId] {
 /// Returns false for a change that is useless or risky until the incident is over.
 /// Its key still opens a plan, which says why.
 fn can_help(state: &State, action: &Action) -> bool {
-    let verdict = state.shown.verdict.kind;
+    let view = &state.shown.view;
+    if action.group != Group::Change {
+        return true;
+    }
+    // A snapshot needs no quorum.
+    if action.id == ActionId::Snapshot {
+        return state.shown.verdict.kind != VerdictKind::Unreachable && !view.has_peer_quorum();
+    }
+    if view.outage().is_some() {
+        return false;
+    }
     match action.id {
-        _ if action.group != Group::Change => true,
-        ActionId::Snapshot => verdict != VerdictKind::Unreachable && !state.shown.view.has_peer_quorum(),
-        _ if state.shown.view.outage().is_some() => false,
-        ActionId::Defragment | ActionId::RollingDefrag
-            if state.shown.view.has_member_in(MemberState::Defragmenting) =>
-        {
+        ActionId::Defragment | ActionId::RollingDefrag if view.has_member_in(MemberState::Defragmenting) => {
             false
         }
         ActionId::Compact | ActionId::Defragment | ActionId::RollingDefrag => {
-            !matches!(assess_cluster(&state.shown.view).kind, VerdictKind::Degraded | VerdictKind::Corrupt)
+            !matches!(assess_cluster(view).kind, VerdictKind::Degraded | VerdictKind::Corrupt)
         }
         ActionId::MoveLeader => state.members().selected().is_none_or(|m| m.state.is_healthy()),
         _ => true,
@@ -140,16 +175,7 @@ fn draw_keys(state: &State, line: Rect, surface: &mut Surface) {
     let end = draw_right(line, surface, quit, ActionId::Quit);
     let actions = helpful_actions(state).into_iter();
     let mut labels = actions.filter_map(|a| Some((a.id, label(state, a)?))).take(MAX_KEYS).collect_vec();
-    // The name of the selected member must not push out the keys for the daily work.
-    let daily = [ActionId::Defragment, ActionId::RollingDefrag, ActionId::Snapshot, ActionId::Explain];
-    let kept = labels.iter().rev().skip_while(|(id, _)| !daily.contains(id));
-    let room = (end - line.x).saturating_sub(kept.map(|(_, label)| width(label) + 2).sum());
-    if let Some(name) =
-        state.members().selected().map(|m| name(state, m, u16::MAX)).filter(|name| width(name) < room)
-        && let Some((_, label)) = labels.iter_mut().find(|(id, _)| *id == ActionId::Defragment)
-    {
-        *label = spans![label.clone(), " ", name];
-    }
+    name_defragmented_member(state, &mut labels, end - line.x);
     let mut x = line.x;
     for (id, label) in labels {
         let area = Rect { x, width: width(&label), ..line };
@@ -159,6 +185,20 @@ fn draw_keys(state: &State, line: Rect, surface: &mut Surface) {
         }
         surface.line(area, label);
         surface.add_target(area, ClickTarget::Action(id));
+    }
+}
+
+/// Makes `d defrag m2` of `d defrag`, unless the name would push out a key for the daily work.
+fn name_defragmented_member(state: &State, labels: &mut [(ActionId, StyledLine)], columns: u16) {
+    let Some(member) = state.members().selected() else { return };
+    let name = name(state, member, u16::MAX);
+    let daily = [ActionId::Defragment, ActionId::RollingDefrag, ActionId::Snapshot, ActionId::Explain];
+    let up_to_last_daily = labels.iter().rev().skip_while(|(id, _)| !daily.contains(id));
+    let room = columns.saturating_sub(up_to_last_daily.map(|(_, label)| width(label) + 2).sum());
+    if width(&name) < room
+        && let Some((_, label)) = labels.iter_mut().find(|(id, _)| *id == ActionId::Defragment)
+    {
+        *label = spans![label.clone(), " ", name];
     }
 }
 
@@ -185,16 +225,23 @@ fn draw_tabs(state: &State, line: Rect, surface: &mut Surface) {
     let tabs = Tabs::new(titles).select(ids.iter().position(|id| *id == state.screen));
     surface
         .render(tabs.padding("", "").divider(" ".repeat(gap.into())).highlight_style(BADGE.patch(KEY)), line);
-    let target = match state.screen {
-        Screen::Overview if state.session.fleet_access == FleetAccess::OpenedFromFleet => "fleet ",
-        Screen::Overview | Screen::Fleet => return,
-        Screen::Keys if !state.keys.opened.is_empty() => "up ",
-        _ if state.details.is_some() => "back ",
-        Screen::Snapshots if state.opened_snapshot.is_some() => "list ",
-        _ => "overview ",
-    };
+    let Some(target) = back_target(state) else { return };
     let back = hint(state.keymap.first(ActionId::Back), target);
     if x + width(&back) <= line.right() {
         draw_right(line, surface, back, ActionId::Back);
+    }
+}
+
+/// Returns where `esc` leads.
+fn back_target(state: &State) -> Option<&'static str> {
+    if state.details.is_some() {
+        return Some("back ");
+    }
+    match state.screen {
+        Screen::Overview if state.session.fleet_access == FleetAccess::OpenedFromFleet => Some("fleet "),
+        Screen::Overview | Screen::Fleet => None,
+        Screen::Keys if !state.keys.opened.is_empty() => Some("up "),
+        Screen::Snapshots if state.opened_snapshot.is_some() => Some("list "),
+        _ => Some("overview "),
     }
 }

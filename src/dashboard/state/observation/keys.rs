@@ -115,7 +115,9 @@ impl KeyData {
             for (group, sizes) in with_others(&level, &sizes.groups, total) {
                 let row = rows.entry(group).or_default();
                 row.sizes = Some(sizes);
-                row.keys = counts.is_none().then_some(sizes.keys);
+                if counts.is_none() {
+                    row.keys = Some(sizes.keys);
+                }
             }
         }
         if let Some(writes) = writes {
@@ -146,7 +148,10 @@ impl KeyData {
         let title = level.title(rows.keys().flatten().copied());
         let rows = rows.into_iter().map(|(group, row)| KeyRow {
             group: group.cloned(),
-            label: group.map_or_else(|| "OTHERS".to_owned(), |group| group.label_below(&parent.path)),
+            label: match group {
+                Some(group) => group.label_below(&parent.path),
+                None => "OTHERS".to_owned(),
+            },
             // A group with writes may be newer than the count.
             keys: if has_all_counts && row.writes.is_none() { row.keys.or(Some(0)) } else { row.keys },
             writes: row.writes.or_else(|| no_writes.clone()),
@@ -173,6 +178,9 @@ fn with_others<'a, T: Summable>(
 ) -> Vec<(Option<&'a KeyGroup>, T)> {
     let rows = level.rows(groups);
     let others = rows.clone().fold(total.cloned().unwrap_or_default(), |rest, (_, sum)| rest.without(sum));
-    let others = (others.weight() > 0).then_some((None, others));
-    rows.map(|(group, sum)| (Some(group), sum.clone())).chain(others).collect()
+    let mut all = rows.map(|(group, sum)| (Some(group), sum.clone())).collect_vec();
+    if others.weight() > 0 {
+        all.push((None, others));
+    }
+    all
 }

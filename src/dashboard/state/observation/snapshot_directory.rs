@@ -56,8 +56,10 @@ impl SnapshotDirectory {
 
     /// Returns whether the snapshot was verified, when it was saved or later, without a damage.
     pub(crate) fn is_verified(&self, saved: &SavedSnapshot) -> bool {
-        self.verify_result(saved)
-            .map_or_else(|| saved.is_verified() && !saved.is_modified, |result| result.damages.is_empty())
+        match self.verify_result(saved) {
+            Some(result) => result.damages.is_empty(),
+            None => saved.is_verified() && !saved.is_modified,
+        }
     }
 
     pub fn newest(&self, cluster: ClusterId) -> Option<&SavedSnapshot> {

@@ -35,8 +35,10 @@ impl Confirmation {
     }
 
     pub(super) fn on_enter(&self) -> DialogResult {
+        if self.has_name() || !self.needs_name() {
+            return DialogResult::Confirmed;
+        }
         match self.typed.value().trim() {
-            _ if self.has_name() || !self.needs_name() => DialogResult::Confirmed,
             "" => DialogResult::Refused(format!("type {} first", self.name)),
             _ => DialogResult::Refused(format!("the name is not {}: correct it", self.name)),
         }

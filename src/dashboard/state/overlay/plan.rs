@@ -1,5 +1,17 @@
 //! The dialog of a plan: its fields, its keys, and the plan that it makes from them.
 //! Its target is fixed when it opens, because the row under the cursor may change.
+//!
+//! The plan on screen is the plan that runs. Each edit makes a new plan, and clears the typed name.
+//! Newer evidence replaces the plan only in these cases:
+//!
+//! - The plan is blocked.
+//! - It now has fewer warnings and no blocking check.
+//!   Once the user types the name, a warning alone is not checked again.
+//! - A member has failed, and the plan is now blocked.
+//! - The probes of the peer URLs have a new result, in a plan about members.
+//!
+//! Example: the user is typing the name to confirm a defragmentation. If a db grows, the plan stays.
+//! If m2 fails and that blocks the plan, the dialog shows the blocked plan, and enter does not start it.
 
 use std::collections::BTreeMap;
 
@@ -82,10 +94,11 @@ impl PlanDialog {
     pub fn fields(&self) -> Vec<PlanField> {
         let view = &self.evidence.view;
         let mut fields: Vec<_> = self.texts.keys().copied().collect();
-        match self.request {
-            _ if self.keep().is_some() => fields.push(PlanField::Keep),
-            PlanRequest::Snapshot { .. } => fields.extend([PlanField::Source, PlanField::Verify]),
-            _ => {}
+        if self.keep().is_some() {
+            fields.push(PlanField::Keep);
+        }
+        if matches!(self.request, PlanRequest::Snapshot { .. }) {
+            fields.extend([PlanField::Source, PlanField::Verify]);
         }
         if can_move_leader(view) && self.defragmented_members().any(|m| m.role == Role::Leader) {
             fields.push(PlanField::MoveLeader);
@@ -141,7 +154,11 @@ impl PlanDialog {
             KeyCode::BackTab | KeyCode::Up => self.move_focus(-1),
             KeyCode::Right | KeyCode::Char(' ') if is_on_option => self.change_option(1),
             KeyCode::Left if is_on_option => self.change_option(-1),
-            _ => key.edit_request().into_iter().for_each(|request| self.insert(request)),
+            _ => {
+                if let Some(request) = key.edit_request() {
+                    self.insert(request);
+                }
+            }
         }
         DialogResult::Open
     }
@@ -254,7 +271,7 @@ impl PlanDialog {
                 PlanRequest::Defragment(DefragOptions { move_leader, .. })
                 | PlanRequest::RecoverNoSpace { move_leader, .. },
             ) => *move_leader = next_field(&[None, Some(true), Some(false)], *move_leader, by),
-            (PlanField::SnapshotFirst, _) => self.has_snapshot ^= true,
+            (PlanField::SnapshotFirst, _) => self.has_snapshot = !self.has_snapshot,
             _ => {}
         }
         self.plan_after_edit();
@@ -307,22 +324,25 @@ impl PlanDialog {
         self.select(self.empty_field().unwrap_or(first));
     }
 
+    /// Saves a snapshot first if it fits, and if it is the default or ends a warning.
     fn choose_safe_options(&mut self) {
-        if self.fields().contains(&PlanField::SnapshotFirst) {
-            let mut other = Self { has_snapshot: !self.has_snapshot, ..self.clone() };
-            other.make_plan();
-            let [with, without] = if self.has_snapshot { [&*self, &other] } else { [&other, &*self] };
-            let fits = with.count(CheckResult::Block) <= without.count(CheckResult::Block)
-                && !self.can_snapshot_fill_member_disk();
-            let ends_warning = with.count(CheckResult::Warn) < without.count(CheckResult::Warn)
-                && self.evidence.snapshot_space.is_some()
-                && !without.plan.steps.is_empty();
-            let should_save = fits && (self.has_snapshot || ends_warning);
-            if should_save != self.has_snapshot {
-                *self = other;
-            }
-            self.can_save_snapshot = fits;
+        if !self.fields().contains(&PlanField::SnapshotFirst) {
+            return;
         }
+        let mut other = Self { has_snapshot: !self.has_snapshot, ..self.clone() };
+        other.make_plan();
+        let with = if self.has_snapshot { &*self } else { &other };
+        let without = if self.has_snapshot { &other } else { &*self };
+        let fits = with.count(CheckResult::Block) <= without.count(CheckResult::Block)
+            && !self.can_snapshot_fill_member_disk();
+        let ends_warning = with.count(CheckResult::Warn) < without.count(CheckResult::Warn)
+            && self.evidence.snapshot_space.is_some()
+            && !without.plan.steps.is_empty();
+        let should_save = fits && (self.has_snapshot || ends_warning);
+        if should_save != self.has_snapshot {
+            *self = other;
+        }
+        self.can_save_snapshot = fits;
     }
 
     /// A snapshot directory with much more space than the disk of a member is on another disk.
@@ -356,21 +376,30 @@ impl PlanDialog {
         self.confirmation = Confirmation { name, other_names, is_required, typed: Input::default() };
     }
 
-    fn plan_from_fields(&mut self) -> Result<Plan, PlanError> {
+    fn copy_texts_to_request(&mut self) {
+        // A resumed operation has no text fields, and keeps its name and URLs.
+        if self.texts.is_empty() {
+            return;
+        }
         let name = self.text(PlanField::NewName).to_owned();
         let urls = self.text(PlanField::PeerUrls).split(',').map(|url| url.trim().to_owned()).collect();
         match &mut self.request {
-            PlanRequest::RecoverNoSpace { directory, .. }
-            | PlanRequest::Delete(DeleteRequest { directory, .. }) => {
-                *directory = self.has_snapshot.then(|| self.evidence.snapshot_directory.clone());
-            }
-            _ if self.texts.is_empty() => {}
             PlanRequest::Member(MemberRequest::Add { new, .. } | MemberRequest::Replace { new, .. }) => {
                 new.name = name;
                 new.peer_urls = urls;
             }
             PlanRequest::Member(MemberRequest::Update { peer_urls, .. }) => *peer_urls = urls,
             _ => {}
+        }
+    }
+
+    fn plan_from_fields(&mut self) -> Result<Plan, PlanError> {
+        self.copy_texts_to_request();
+        if let PlanRequest::RecoverNoSpace { directory, .. }
+        | PlanRequest::Delete(DeleteRequest { directory, .. }) = &mut self.request
+        {
+            *directory =
+                if self.has_snapshot { Some(self.evidence.snapshot_directory.clone()) } else { None };
         }
         self.evidence.has_snapshot = self.has_snapshot;
         self.evidence.options = self.resumed.as_ref().map(|past| past.options.clone()).unwrap_or_default();
@@ -416,10 +445,10 @@ impl PlanDialog {
         let is_blocked = new.count(CheckResult::Block) > 0;
         let has_cleared =
             !is_blocked && (was_blocked || new.count(CheckResult::Warn) < self.count(CheckResult::Warn));
-        if !new.fields().contains(&new.focus) || has_cleared && new.user_change == UserChange::Nothing {
+        if !new.fields().contains(&new.focus) || (has_cleared && new.user_change == UserChange::Nothing) {
             new.select_first_field();
         }
-        if has_cleared || was_blocked || has_older_probes || is_blocked && has_lost_member {
+        if has_cleared || was_blocked || has_older_probes || (is_blocked && has_lost_member) {
             *self = new;
         } else {
             // The plan stays, but the dialog must say why it offers no snapshot.

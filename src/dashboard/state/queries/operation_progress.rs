@@ -1,5 +1,12 @@
 //! How far an operation is: sizes, times and estimates of its steps.
 //! Header, table, chart and the terminal's progress bar use it.
+//!
+//! The expected duration is the time so far, plus the rest of each step that is not over, plus 0.5 s for each.
+//! It is unknown if one of those steps has no estimate.
+//! In the progress bar, each step that takes time has the same share. A step counts at most 90% until it ends.
+//!
+//! Example: of three defragmentations of 4 s each, one is done, and one has run for 2 s.
+//! The bar shows 50%, and 2.5 s + 4.5 s = 7 s are left.
 
 use std::time::Duration;
 
@@ -39,6 +46,17 @@ pub struct StepProgress {
 }
 
 impl StepProgress {
+    /// Returns the span of a step that has started.
+    fn actual_span(&self) -> Option<Span> {
+        if self.state == StepState::Pending { None } else { self.span }
+    }
+
+    /// Returns the time so far, as a share of the estimate.
+    fn share_of_estimate(&self) -> Option<f64> {
+        let (from, to) = self.span?;
+        Some(to.saturating_sub(from).as_secs_f64() / self.estimate?.as_secs_f64().max(0.1))
+    }
+
     /// Returns whether the step is still running, clearly after its expected end.
     fn is_overdue(&self) -> bool {
         const TOLERANCE: Duration = Duration::from_secs(2);
@@ -61,10 +79,8 @@ impl StepProgress {
     /// A member does not respond while it is defragmented.
     pub fn silence(&self) -> Option<Duration> {
         self.action.defragmented_member()?;
-        if self.state == StepState::Pending {
-            return None;
-        }
-        self.span.map(|(from, to)| to.saturating_sub(from))
+        let (from, to) = self.actual_span()?;
+        Some(to.saturating_sub(from))
     }
 
     pub fn reclaimed(&self) -> Option<Bytes> {
@@ -114,8 +130,11 @@ impl OperationProgress {
     pub fn of_other(observation: &Observation, other: &OtherOperation) -> Option<Self> {
         let now = observation.data_time;
         let announced = &other.announcement.defragmentations;
+        if announced.is_empty() {
+            return None;
+        }
         let started_at = other.since.unwrap_or(now).min(now);
-        (!announced.is_empty()).then(|| Self::from_announced(observation, announced, started_at, None))
+        Some(Self::from_announced(observation, announced, started_at, None))
     }
 
     /// Returns the progress of another tool. Its next steps are unknown.
@@ -144,7 +163,7 @@ impl OperationProgress {
         let mut this =
             Self { steps: Vec::new(), started_at, elapsed, expected: Some(elapsed), is_running, progress };
         for (i, (step, step_state)) in operation.steps.iter().enumerate() {
-            let (before, after) = sizes(observation, operation, i);
+            let DbSizes { before, after } = sizes(observation, operation, i);
             let estimate = estimate(operation, step, step_state, after);
             let span = match operation.times.iter().find(|time| time.step == i) {
                 Some(time) => {
@@ -178,8 +197,11 @@ impl OperationProgress {
     }
 
     fn planned_span(&self, state: &StepState, estimate: Option<Duration>) -> Option<Span> {
-        let (from, estimate) = self.expected.zip(estimate)?;
-        (*state == StepState::Pending).then(|| (from, from.saturating_add(estimate)))
+        if *state != StepState::Pending {
+            return None;
+        }
+        let from = self.expected?;
+        Some((from, from.saturating_add(estimate?)))
     }
 
     /// Adds a step that is not over to the expected duration.
@@ -208,9 +230,12 @@ impl OperationProgress {
     /// Returns the progress between 0 and 1.
     /// Each step that takes time has the same share, so that a new estimate changes little.
     pub fn share(&self) -> f64 {
-        let steps = self.steps.iter().filter(|s| !is_instant(&s.action));
-        let (sum, count) =
-            steps.fold((0.0, 0.0), |(sum, count), step| (sum + self.share_of(step), count + 1.0));
+        let mut sum = 0.0;
+        let mut count = 0.0;
+        for step in self.steps.iter().filter(|step| !is_instant(&step.action)) {
+            sum += self.share_of(step);
+            count += 1.0;
+        }
         sum / f64::max(count, 1.0)
     }
 
@@ -221,9 +246,7 @@ impl OperationProgress {
             (StepState::Settling(..), _) | (_, Progress::Verifying | Progress::RemovingKeys) => 1.0,
             (_, Progress::Bytes { done, of, .. }) => of.map_or(0.0, |of| done.share_of(of)),
             (_, Progress::Keys { done, of }) => Bytes(done).share_of(Bytes(of)),
-            (_, Progress::Unknown) => step.span.zip(step.estimate).map_or(0.0, |((from, to), whole)| {
-                to.saturating_sub(from).as_secs_f64() / whole.as_secs_f64().max(0.1)
-            }),
+            (_, Progress::Unknown) => step.share_of_estimate().unwrap_or(0.0),
         };
         // A running step must not look finished.
         share.min(0.9)
@@ -237,8 +260,8 @@ impl OperationProgress {
     /// Returns from when to when a member did not respond because of its defragmentation.
     pub fn stall_of(&self, member: MemberId) -> Option<[Timestamp; 2]> {
         let (_, step) = self.defragmentation_of(Some(member))?;
-        let (from, to) = step.span.filter(|_| step.state != StepState::Pending)?;
-        Some([from, to].map(|time| add(self.started_at, time)))
+        let (from, to) = step.actual_span()?;
+        Some([add(self.started_at, from), add(self.started_at, to)])
     }
 
     pub fn defragmentations(&self) -> impl Iterator<Item = &StepProgress> {
@@ -295,26 +318,34 @@ fn add(at: Timestamp, by: Duration) -> Timestamp {
     at.checked_add(by).unwrap_or(at)
 }
 
-/// Returns the db size before and after a defragmentation.
-/// Before it, the expected size is what is in use now.
-fn sizes(
-    observation: &Observation,
-    operation: &KnownSteps<'_>,
-    step: usize,
-) -> (Option<Bytes>, Option<Bytes>) {
-    let Some((of, step_state)) = operation.steps.get(step) else { return (None, None) };
-    let Some(member) = of.action.defragmented_member() else { return (None, None) };
+/// The db size before and after a defragmentation.
+#[derive(Default)]
+struct DbSizes {
+    before: Option<Bytes>,
+    after: Option<Bytes>,
+}
+
+/// Until the step has ended, the expected size is the size in use now.
+fn sizes(observation: &Observation, operation: &KnownSteps<'_>, index: usize) -> DbSizes {
+    let Some((step, step_state)) = operation.steps.get(index) else { return DbSizes::default() };
+    let Some(member) = step.action.defragmented_member() else { return DbSizes::default() };
     if let StepState::Ended(_, stats) = step_state {
-        return (stats.before.or(of.before), stats.after);
+        return DbSizes { before: stats.before.or(step.before), after: stats.after };
     }
-    let status = observation.view.member(member).and_then(|m| m.status.as_ref());
-    let (size, in_use) = status.map_or((of.before, of.after), |s| (s.db_size, s.db_size_in_use));
-    // A compaction frees more.
-    let is_compaction_left = operation.steps[..step].iter().any(|(s, state)| {
-        matches!(s.action, StepAction::Compact { .. }) && !matches!(state, StepState::Ended(..))
+    let mut sizes = DbSizes { before: step.before, after: step.after };
+    if let Some(status) = observation.view.member(member).and_then(|m| m.status.as_ref()) {
+        // A poll can have the new size before the step has ended.
+        sizes.before = status.db_size.max(step.before);
+        sizes.after = status.db_size_in_use;
+    }
+    let is_compaction_left = operation.steps[..index].iter().any(|(earlier, state)| {
+        matches!(earlier.action, StepAction::Compact { .. }) && !matches!(state, StepState::Ended(..))
     });
-    // A poll can have the new size before the step has ended.
-    (size.max(of.before), if is_compaction_left { None } else { in_use })
+    // A compaction frees an unknown amount.
+    if is_compaction_left {
+        sizes.after = None;
+    }
+    sizes
 }
 
 /// Returns whether the step is over as soon as the members have agreed on it.
@@ -328,15 +359,17 @@ fn estimate(
     state: &StepState,
     in_use: Option<Bytes>,
 ) -> Option<Duration> {
-    match (&step.action, state, operation.progress) {
-        (action, ..) if is_instant(action) => Some(Duration::ZERO),
-        (
-            StepAction::Snapshot { .. },
-            StepState::Running(_),
-            Progress::Bytes { of: Some(of), per_second: Some(rate), .. },
-        ) if rate.0 > 0 => Duration::try_from_secs_f64(of.as_f64() / rate.as_f64()).ok(),
-        _ => current_estimate(operation.steps, step, in_use),
+    if is_instant(&step.action) {
+        return Some(Duration::ZERO);
     }
+    if matches!(step.action, StepAction::Snapshot { .. })
+        && matches!(state, StepState::Running(_))
+        && let Progress::Bytes { of: Some(size), per_second: Some(rate), .. } = operation.progress
+        && rate.0 > 0
+    {
+        return Duration::try_from_secs_f64(size.as_f64() / rate.as_f64()).ok();
+    }
+    current_estimate(operation.steps, step, in_use)
 }
 
 fn slowest_other(

@@ -41,36 +41,53 @@ pub fn matches(state: &State, typed: &str) -> Vec<PaletteEntry> {
     }
     let typed = typed.to_lowercase();
     let words = typed.replace('_', " ");
-    let actions = ACTIONS.iter().filter_map(|a| Some((score(a, &words)?, PaletteEntry::Action(a))));
+    let actions = ACTIONS.iter().filter_map(|a| Some((match_action(a, &words)?, PaletteEntry::Action(a))));
     let mut found = Vec::new();
     if !typed.is_empty() && state.mode.is_single_cluster() {
         for (i, m) in state.shown.view.members.iter().enumerate() {
             let labels = [m.full_label().to_lowercase(), m.label().to_lowercase()];
             if labels.iter().any(|label| label.contains(&typed)) {
-                let score = if labels.contains(&typed) { 0 } else { 4 };
-                found.push((score, PaletteEntry::Member(i)));
+                let kind = if labels.contains(&typed) {
+                    MatchKind::WholeMemberName
+                } else {
+                    MatchKind::PartOfMemberName
+                };
+                found.push((kind, PaletteEntry::Member(i)));
             }
         }
     }
     found.extend(actions);
-    found.sort_by_key(|(score, _)| *score);
+    found.sort_by_key(|(kind, _)| *kind);
     found.into_iter().map(|(_, entry)| entry).collect()
 }
 
-/// A lower score is better.
-/// The order is: start of the name, start of a word in it, part of it, start of a word of the help.
-fn score(action: &Action, typed: &str) -> Option<usize> {
+/// How the typed text matches an entry. The palette lists the entries in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum MatchKind {
+    WholeMemberName,
+    StartOfName,
+    StartOfWordInName,
+    PartOfName,
+    PartOfMemberName,
+    HelpText,
+}
+
+fn match_action(action: &Action, typed: &str) -> Option<MatchKind> {
     let name = action.name.replace('_', " ");
     if name.starts_with(typed) {
-        Some(1)
-    } else if starts_word(&name, typed) {
-        Some(2)
-    } else if name.contains(typed) {
-        Some(3)
-    } else {
-        let is_phrase = typed.contains(' ') && action.help.to_lowercase().contains(typed);
-        (is_phrase || starts_word(action.help, typed)).then_some(5)
+        return Some(MatchKind::StartOfName);
     }
+    if starts_word(&name, typed) {
+        return Some(MatchKind::StartOfWordInName);
+    }
+    if name.contains(typed) {
+        return Some(MatchKind::PartOfName);
+    }
+    let is_phrase = typed.contains(' ') && action.help.to_lowercase().contains(typed);
+    if is_phrase || starts_word(action.help, typed) {
+        return Some(MatchKind::HelpText);
+    }
+    None
 }
 
 fn starts_word(text: &str, typed: &str) -> bool {

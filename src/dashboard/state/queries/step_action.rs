@@ -7,14 +7,19 @@ impl State {
     /// Returns `None` if the step has no action, or would open a screen whose data was not recorded.
     pub fn step_action(&self, next: &NextStep) -> Option<ActionId> {
         let id = action_of(next)?;
+        if self.mode.has_recorded_data() && !self.has_data_for(id) {
+            return None;
+        }
+        Some(id)
+    }
+
+    fn has_data_for(&self, id: ActionId) -> bool {
         let keys = &self.shown.keys;
-        let has_data = match id {
-            _ if !self.mode.has_recorded_data() => true,
+        match id {
             ActionId::Show(Screen::Load) => keys.current_writes(self.shown.display_time).is_some(),
             ActionId::Show(Screen::Keys) => keys.sizes.is_some(),
             _ => true,
-        };
-        has_data.then_some(id)
+        }
     }
 }
 

@@ -1,4 +1,11 @@
 //! The defragmentations that another tool runs now, or has just finished.
+//!
+//! A run is the newest defragmentation, and those that came shortly before it, each of another member.
+//! It is still running while a member stalls. If voters are left, it also counts as running for 4 s after that.
+//! The header shows a running run on every screen, and its result on the Overview until the user closes it.
+//!
+//! Example: a cron job has defragmented m1 and then m2, of three voters. 3 s after the end of m2, the run is
+//! still running. After 5 s without a stall of m3, it has finished.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -54,25 +61,27 @@ impl WatchedRun {
             steps.len() < view.voter_count() && time_between(newest.to, view.at) < DETECTION_TIME;
         let is_running = may_continue || steps.iter().any(Defragmentation::is_running);
         steps.sort_by_key(Defragmentation::started_at);
-        Some(Self { steps, started_at, finished_at: (!is_running).then_some(newest.to) })
+        let finished_at = if is_running { None } else { Some(newest.to) };
+        Some(Self { steps, started_at, finished_at })
     }
 
     /// Returns the run that the header shows. An operation of etcdtop and a critical finding come first.
     pub fn on_screen(state: &State) -> Option<Self> {
-        let shown = &state.shown;
-        let run = Self::find(shown)?;
-        let operations = &shown.operations;
-        if operations.on_screen(state.screen).is_some()
-            || operations.elsewhere().is_some()
-            || shown
-                .findings
-                .iter()
-                .any(|f| f.severity == Severity::Critical && f.kind != FindingKind::Defragmentation)
-        {
+        let run = Self::find(&state.shown)?;
+        let operations = &state.shown.operations;
+        if operations.on_screen(state.screen).is_some() || operations.elsewhere().is_some() {
             return None;
         }
-        let is_unread = state.screen == Screen::Overview && run.finished_at > operations.run_closed_at;
-        (run.finished_at.is_none() || is_unread).then_some(run)
+        let mut critical = state.shown.findings.iter().filter(|f| f.severity == Severity::Critical);
+        if critical.any(|f| f.kind != FindingKind::Defragmentation) {
+            return None;
+        }
+        let Some(finished_at) = run.finished_at else { return Some(run) };
+        let is_closed = operations.run_closed_at.is_some_and(|closed_at| closed_at >= finished_at);
+        if is_closed || state.screen != Screen::Overview {
+            return None;
+        }
+        Some(run)
     }
 
     /// Returns the address of the tool, if a log has it.

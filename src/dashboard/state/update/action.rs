@@ -42,10 +42,6 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
         ActionId::Delete => delete::request_selected(state),
         ActionId::Verify => snapshot_directory::verify(state),
         ActionId::Prune => snapshot_directory::prune(state),
-        ActionId::Back if snapshot_directory::close(state) => state.scroll = 0,
-        ActionId::Back if keys::close(state) => {}
-        ActionId::Back if state.details.is_some() || !state.filter().is_empty() => back(state),
-        ActionId::Back if navigation::close_evidence(state) => {}
         ActionId::Back => back(state),
         ActionId::Filter => {
             list::clear_filter(state);
@@ -109,22 +105,23 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
     }
 }
 
+/// Closes one thing: the innermost one that is open.
 fn back(state: &mut State) {
-    let has_result = state.shown.operations.on_screen(state.screen).is_some_and(|o| !o.is_running());
+    if snapshot_directory::close(state) {
+        state.scroll = 0;
+        return;
+    }
+    if keys::close(state) {
+        return;
+    }
     if let Some(page) = state.details.take() {
-        if state
-            .charts
-            .evidence
-            .as_ref()
-            .is_some_and(|shown| shown.finding.shown_pane() == Pane::MemberDetails)
-        {
-            navigation::close_evidence(state);
-        } else if let DetailsPage::Member(origin) = page
-            && origin != state.screen
-        {
-            show(state, origin);
-        }
-    } else if state.screen == Screen::Overview && has_result {
+        return leave_details(state, &page);
+    }
+    if state.filter().is_empty() && navigation::close_evidence(state) {
+        return;
+    }
+    let has_result = state.shown.operations.on_screen(state.screen).is_some_and(|o| !o.is_running());
+    if state.screen == Screen::Overview && has_result {
         // The user has read the result. The Log screen still shows it.
         state.shown.operations.follow_up.is_read = true;
     } else if WatchedRun::on_screen(state).is_some_and(|run| run.finished_at.is_some()) {
@@ -135,6 +132,16 @@ fn back(state: &mut State) {
         perform(state, ActionId::Show(Screen::Fleet));
     } else if state.mode.is_single_cluster() {
         show(state, Screen::Overview);
+    }
+}
+
+fn leave_details(state: &mut State, page: &DetailsPage) {
+    if state.charts.evidence.as_ref().is_some_and(|shown| shown.finding.shown_pane() == Pane::MemberDetails) {
+        navigation::close_evidence(state);
+    } else if let DetailsPage::Member(origin) = *page
+        && origin != state.screen
+    {
+        show(state, origin);
     }
 }
 

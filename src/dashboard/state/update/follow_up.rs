@@ -26,7 +26,7 @@ const MAX_IN_USE: f64 = 0.6;
 pub(super) fn on_end(state: &mut State) {
     let known_findings = critical_findings(state).map(|f| f.key.clone()).collect();
     let Some(operation) = &state.shown.operations.operation else { return };
-    let recovered_at = disarms_no_space(operation).then_some(state.shown.data_time);
+    let recovered_at = if disarms_no_space(operation) { Some(state.shown.data_time) } else { None };
     let follow_up = &mut state.shown.operations.follow_up;
     follow_up.known_findings = known_findings;
     follow_up.recovered_at = recovered_at;

@@ -36,24 +36,26 @@ pub(super) fn on_key(state: &mut State, key: Key) {
         if action == Some(ActionId::Quit) {
             perform(state, ActionId::Quit);
         }
-    } else if action == Some(ActionId::Open)
-        && matches!(state.overlay, Some(Overlay::Explain { under: None, .. }))
-    {
+        return;
+    }
+    if action == Some(ActionId::Open) && matches!(state.overlay, Some(Overlay::Explain { under: None, .. })) {
         navigation::open_selected_finding(state);
     } else if is_explained(state) {
         on_explanation_key(state, key);
     } else if state.overlay.is_some() {
         on_overlay_key(state, key);
-    } else if !state.lists.is_editing {
-        if let Some(id) = action {
-            perform(state, id);
-        }
-    } else {
-        match key.code {
-            KeyCode::Esc => list::clear_filter(state),
-            KeyCode::Enter => state.lists.is_editing = false,
-            _ => key.edit(state.lists.filters.entry(state.screen.list()).or_default()),
-        }
+    } else if state.lists.is_editing {
+        on_filter_key(state, key);
+    } else if let Some(id) = action {
+        perform(state, id);
+    }
+}
+
+fn on_filter_key(state: &mut State, key: Key) {
+    match key.code {
+        KeyCode::Esc => list::clear_filter(state),
+        KeyCode::Enter => state.lists.is_editing = false,
+        _ => key.edit(state.lists.filters.entry(state.screen.list()).or_default()),
     }
 }
 
@@ -77,9 +79,13 @@ fn on_overlay_key(state: &mut State, key: Key) {
     use ActionId::{Down, First, Last, PageDown, PageUp, Up};
     let action = state.keymap.action(key);
     match &mut state.overlay {
+        Some(Overlay::Help { .. } | Overlay::Explain { .. } | Overlay::Coach { .. })
+            if key.code == KeyCode::Esc =>
+        {
+            close(state);
+        }
         Some(overlay @ (Overlay::Help { .. } | Overlay::Explain { .. } | Overlay::Coach { .. })) => {
             match action {
-                _ if key.code == KeyCode::Esc => close(state),
                 Some(ActionId::Back | ActionId::Quit | ActionId::Help | ActionId::Explain) => close(state),
                 Some(ActionId::Coach) if matches!(overlay, Overlay::Coach { .. }) => close(state),
                 Some(id @ (Up | Down | PageUp | PageDown | First | Last)) => perform(state, id),
@@ -232,7 +238,9 @@ pub(super) fn on_click(state: &mut State, x: u16, y: u16) {
     match target {
         ClickTarget::Action(id) => perform(state, id),
         ClickTarget::Heading(column) => {
-            list::sort_by(state, (state.sort_column() != Some(column)).then_some(column));
+            // A second click returns to the default order.
+            let column = if state.sort_column() == Some(column) { None } else { Some(column) };
+            list::sort_by(state, column);
         }
         ClickTarget::Row(key) => {
             let list = state.screen.list();

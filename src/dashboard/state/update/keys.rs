@@ -63,7 +63,9 @@ pub(super) fn toggle_sizes(state: &mut State) {
 /// Returns whether the sizes were being read.
 pub(super) fn cancel_sizes(state: &mut State) -> bool {
     let was_reading = state.shown.keys.sizes_progress.take().is_some();
-    state.effects.extend(was_reading.then_some(Effect::CancelSizes));
+    if was_reading {
+        state.effects.push(Effect::CancelSizes);
+    }
     was_reading
 }
 

@@ -133,27 +133,36 @@ pub(super) fn move_by(state: &mut State, rows: i16) {
         }
         return;
     }
-    // `State::set_frame` limits it to the length of the page.
-    let scrolled = state.scroll.saturating_add_signed(rows);
-    match state.screen {
-        Screen::Internals => move_mark(state, rows),
-        _ if state.details.is_some() => state.scroll = scrolled,
-        Screen::Keys if state.opened_key().is_some() => state.scroll = scrolled,
-        Screen::Snapshots if state.opened_snapshot.is_some() => state.scroll = scrolled,
-        Screen::Log => {
-            list::select_by(state, ListId::Log, rows);
-            let log = state.log_rows();
-            if log.position + 1 >= log.rows.len() {
-                state.lists.selected.remove(&ListId::Log);
-            }
+    if state.screen == Screen::Internals {
+        return move_mark(state, rows);
+    }
+    if is_page_open(state) {
+        // `State::set_frame` limits it to the length of the page.
+        state.scroll = state.scroll.saturating_add_signed(rows);
+        return;
+    }
+    list::select_by(state, state.screen.list(), rows);
+    if state.screen == Screen::Log {
+        // On the last row, the selection follows new rows.
+        let log = state.log_rows();
+        if log.position + 1 >= log.rows.len() {
+            state.lists.selected.remove(&ListId::Log);
         }
-        screen => _ = list::select_by(state, screen.list(), rows),
     }
 }
 
-/// The Internals screen has pages only for the leases that do not fit.
+/// Returns whether a page of text has taken the place of the list.
+fn is_page_open(state: &State) -> bool {
+    match state.screen {
+        Screen::Keys if state.opened_key().is_some() => true,
+        Screen::Snapshots if state.opened_snapshot.is_some() => true,
+        _ => state.details.is_some(),
+    }
+}
+
+/// On the Internals screen, `state.scroll` counts pages of leases. Elsewhere, a page is a number of rows.
 pub(super) fn move_by_page(state: &mut State, pages: i16) {
-    if state.screen == Screen::Internals && state.overlay.is_none() && state.display.frame.max_scroll > 0 {
+    if state.overlay.is_none() && state.has_lease_pages() {
         state.scroll = state.scroll.saturating_add_signed(pages);
     } else {
         move_by(state, pages * PAGE_ROWS);
@@ -170,7 +179,7 @@ fn move_mark(state: &mut State, rows: i16) {
         _ => line.step(from, rows),
     };
     // At the current revision, the selection moves with it.
-    state.mark = (to != line.current_revision).then_some(to);
+    state.mark = if to == line.current_revision { None } else { Some(to) };
 }
 
 /// Explains the screen, or the plan in an open dialog.
@@ -208,14 +217,7 @@ fn show_evidence_of(state: &mut State, selected: Option<&FindingKey>) {
     };
     let mut origin = before.map_or(here, |before| before.origin);
     if !state.mode.has_recorded_data() || origin.findings.is_empty() || selected.is_some() {
-        let since = &state.shown.findings_since;
-        origin.findings =
-            state.shown.findings.iter().map(|f| (f.clone(), since.get(&f.key).copied())).collect();
-        for ended in &state.shown.ended_findings {
-            if origin.findings.iter().all(|(f, _)| f.key != ended.key) {
-                origin.findings.push((ended.clone(), ended.since));
-            }
-        }
+        origin.findings = findings_with_start(state);
     }
     let mut keys = origin.findings.iter().map(|(f, _)| &f.key);
     let next = match selected {
@@ -225,10 +227,7 @@ fn show_evidence_of(state: &mut State, selected: Option<&FindingKey>) {
     let Some(next) = next else { return state.show_message("this finding is gone") };
     let Some((finding, since)) = origin.findings.iter().cycle().nth(next).cloned() else { return };
     open_pane(state, &finding);
-    let view = &state.shown.view;
-    let mut members = finding.members.iter().filter_map(|key| key.find(view));
-    let first = members.find(|m| !finding.needs_usage() || view.is_local(m));
-    if let Some(key) = first.or_else(|| fullest_member(state, finding.shown_pane())).and_then(ListRow::key) {
+    if let Some(key) = member_to_select(state, &finding).and_then(ListRow::key) {
         list::select_member(state, key);
     }
     // A live cluster stays at the current time, because an earlier header would hide the problem.
@@ -238,6 +237,30 @@ fn show_evidence_of(state: &mut State, selected: Option<&FindingKey>) {
         replay::show_time(state, state.shown.recorded_time(since));
     }
     state.charts.evidence = Some(ShownFinding { finding, since, origin });
+}
+
+/// Returns the current findings, and then the ended ones.
+fn findings_with_start(state: &State) -> Vec<(Finding, Option<Timestamp>)> {
+    let mut all = Vec::new();
+    for finding in &state.shown.findings {
+        all.push((finding.clone(), state.shown.findings_since.get(&finding.key).copied()));
+    }
+    for ended in &state.shown.ended_findings {
+        if all.iter().all(|(f, _)| f.key != ended.key) {
+            all.push((ended.clone(), ended.since));
+        }
+    }
+    all
+}
+
+fn member_to_select<'a>(state: &'a State, finding: &Finding) -> Option<&'a MemberView> {
+    let view = &state.shown.view;
+    let mut members = finding.members.iter().filter_map(|key| key.find(view));
+    // Only a member of this host has consumers to show.
+    if let Some(member) = members.find(|m| !finding.needs_usage() || view.is_local(m)) {
+        return Some(member);
+    }
+    fullest_member(state, finding.shown_pane())
 }
 
 fn open_pane(state: &mut State, finding: &Finding) {

@@ -71,7 +71,7 @@ pub(super) fn on_view(state: &mut State, mut evidence: Arc<ClusterEvidence>) {
     state.shown.time_to_quota = diagnose::history::forecast::time_to_quota(&evidence, state.shown.history());
     // The first view after a gap shows what has changed during the gap.
     let before = state.shown.before_gap.take().unwrap_or_else(|| Arc::clone(&state.shown.view));
-    state.shown.before_gap = evidence.is_gap().then(|| Arc::clone(&before));
+    state.shown.before_gap = if evidence.is_gap() { Some(Arc::clone(&before)) } else { None };
     let mut events = diff_views(&before, &evidence, (&state.shown.verdict, &verdict));
     let has_reason = starts_with_reason(&events, &verdict);
     let mut ends = Vec::new();
@@ -81,7 +81,7 @@ pub(super) fn on_view(state: &mut State, mut evidence: Arc<ClusterEvidence>) {
                 ends.push(finding_event(&evidence, &f.key, Severity::Note, sentence!("ended: {}", f.line())));
             }
             // Findings of the first view are not new.
-            _ if before.member_count() == 0 => {}
+            FindingChange::Found if before.member_count() == 0 => {}
             // The event of the verdict already has its line.
             FindingChange::Found if has_reason && reasons.contains(&f.key) => {
                 events[0].member = f.key.member;

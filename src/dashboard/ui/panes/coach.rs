@@ -17,15 +17,28 @@ use crate::lab::view::{CoachEvent, CoachView, ScenarioState};
 
 /// From this width on, the changes have a pane of their own.
 const MIN_WIDTH_WITH_CHANGES: u16 = 120;
-/// Texts up to this rank are never cut: the introduction, the conclusion of the last step, the task, where to
-/// look, what is left to do, and the newest hint.
-const ESSENTIAL: u8 = 2;
+
+/// The texts of the coach get their rows in this order. The pane grows for those up to [`Self::Guidance`].
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum TextRank {
+    /// The task, or the state of the scenario.
+    Task,
+    /// The conclusion of the last step, and what is left to do.
+    Feedback,
+    /// The symptom, where to look, and the newest hint.
+    Guidance,
+    RunningAction,
+    LastChange,
+    Mistake,
+    SymptomAfterHint,
+    EarlierHint,
+}
 
 /// Returns the area of the screen and the area of the coach.
 pub fn split(state: &State, body: Rect) -> [Rect; 2] {
     let Some(coach) = state.shown.lesson() else { return [body, Rect::ZERO] };
     let columns = text_columns(panes(state, body)[0]);
-    let essential = texts(coach).into_iter().filter(|(rank, _)| *rank <= ESSENTIAL);
+    let essential = texts(coach).into_iter().filter(|(rank, _)| *rank <= TextRank::Guidance);
     let needed = to_u16(essential.map(|(_, text)| wrap(text, columns).len()).sum::<usize>() + 2);
     let rows = needed.max(if is_compact(state) { 8 } else { 10 }).min(body.height * 2 / 3);
     body.layout(&Layout::vertical([Fill(1), Length(rows)]).spacing(spacing(state)))
@@ -63,27 +76,35 @@ pub fn change_lines(state: &State, change: &CoachEvent, columns: u16) -> Vec<Sty
     hang(muted(state.format_time(change.at, "%H:%M:%S ")), &change.line, columns)
 }
 
-/// Returns each text with its rank. Lower ranks are more important.
-fn texts(coach: &CoachView) -> Vec<(u8, StyledLine)> {
-    let mut texts = Vec::from_iter(describe_state(coach).map(|text| (0, text)));
-    texts.extend(coach.conclusion.iter().map(|text| (1, bold(marked(Mark::Done, text)))));
+/// Returns the texts in their order on screen.
+fn texts(coach: &CoachView) -> Vec<(TextRank, StyledLine)> {
+    let mut texts = Vec::from_iter(describe_state(coach).map(|text| (TextRank::Task, text)));
+    texts.extend(coach.conclusion.iter().map(|text| (TextRank::Feedback, bold(marked(Mark::Done, text)))));
     if coach.state == ScenarioState::Running {
-        texts.push((0, marked(Mark::Running, &coach.task)));
+        texts.push((TextRank::Task, marked(Mark::Running, &coach.task)));
         if !coach.where_to_look.is_empty() {
-            texts.push((2, muted(format!("look at {}", coach.where_to_look))));
+            texts.push((TextRank::Guidance, muted(format!("look at {}", coach.where_to_look))));
         }
-        texts
-            .extend(coach.missing.iter().map(|text| (1, styled(format!("not solved yet: {text}"), WARNING))));
+        texts.extend(
+            coach
+                .missing
+                .iter()
+                .map(|text| (TextRank::Feedback, styled(format!("not solved yet: {text}"), WARNING))),
+        );
         for (number, hint) in (1..).zip(&coach.hints) {
             // The newest hint was just requested.
-            texts.push((if number == coach.hints.len() { 2 } else { 8 }, spans![bold("hint: "), hint]));
+            let rank = if number == coach.hints.len() { TextRank::Guidance } else { TextRank::EarlierHint };
+            texts.push((rank, spans![bold("hint: "), hint]));
         }
     }
-    texts.extend(coach.running_action.iter().map(|text| (3, bold(format!("running: {text}")))));
+    texts.extend(
+        coach.running_action.iter().map(|text| (TextRank::RunningAction, bold(format!("running: {text}")))),
+    );
     if !is_over(coach) && coach.step <= 1 {
-        texts.push((if coach.hints.is_empty() { 2 } else { 6 }, spans![&coach.symptom]));
+        let rank = if coach.hints.is_empty() { TextRank::Guidance } else { TextRank::SymptomAfterHint };
+        texts.push((rank, spans![&coach.symptom]));
     }
-    texts.extend(coach.mistakes.iter().map(|text| (5, marked(Mark::Warning, text))));
+    texts.extend(coach.mistakes.iter().map(|text| (TextRank::Mistake, marked(Mark::Warning, text))));
     texts
 }
 
@@ -94,7 +115,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     let mut texts = texts(coach);
     // Below the result, an earlier change would look like a part of it.
     let last = coach.changed.last().filter(|last| changes.is_empty() && (last.is_action || !is_over(coach)));
-    texts.extend(last.map(|last| (4, muted(change_lines(state, last, u16::MAX).pop()))));
+    texts.extend(last.map(|last| (TextRank::LastChange, muted(change_lines(state, last, u16::MAX).pop()))));
     let mut rows = vec![Vec::new(); texts.len()];
     let mut free = inner.height;
     for (i, (_, text)) in texts.into_iter().enumerate().sorted_by_key(|(_, (rank, _))| *rank) {

@@ -16,7 +16,7 @@ use crate::dashboard::ui::text::values::{count, value};
 use crate::diagnose::FindingKind;
 use crate::model::keys::revisions::format_revision;
 use crate::model::units::age;
-use crate::model::{AlarmKind, MemberState};
+use crate::model::{AlarmKind, MemberState, MemberView};
 
 pub const RAFT_ROWS: u16 = 4;
 
@@ -30,12 +30,7 @@ pub fn draw_raft(state: &State, area: Rect, surface: &mut Surface) {
     };
     let elected_at = state.shown.history().leader_changes().last().filter(|(_, id)| view.leader == Some(*id));
     let since = elected_at.map(|(at, _)| muted(state.format_time(at, ", since %H:%M")));
-    let voters = view.voters().map(|m| match shown_state(state, m).0 {
-        // A member with a finding still votes.
-        _ if m.state.is_healthy() => styled(Mark::Ok.symbol(), Mark::Ok.color()),
-        _ if m.state == MemberState::NoLeader => styled(Mark::Ok.symbol(), Mark::Warning.color()),
-        mark => styled(mark.symbol(), mark.color()),
-    });
+    let voters = view.voters().map(|m| vote_symbol(state, m));
     let voters = join(voters, if view.voter_count() > 5 { "" } else { " " });
     let quorum = view.quorum().map(|count| spans![voters, format!("  needs {count}")]);
     let lines = [
@@ -47,13 +42,27 @@ pub fn draw_raft(state: &State, area: Rect, surface: &mut Surface) {
     surface.lines(inner, lines);
 }
 
+fn vote_symbol(state: &State, m: &MemberView) -> StyledLine {
+    // A member with a finding still votes.
+    if m.state.is_healthy() {
+        return styled(Mark::Ok.symbol(), Mark::Ok.color());
+    }
+    if m.state == MemberState::NoLeader {
+        return styled(Mark::Ok.symbol(), Mark::Warning.color());
+    }
+    let (mark, _) = shown_state(state, m);
+    styled(mark.symbol(), mark.color())
+}
+
 pub fn draw_alarms(state: &State, area: Rect, surface: &mut Surface) {
     let view = &state.shown.view;
     let is_current = view.responding().next().is_some();
-    let note = match () {
-        () if view.is_from_prometheus => "estimated",
-        () if !is_current && !view.alarms.is_empty() => "last known",
-        () => "",
+    let note = if view.is_from_prometheus {
+        "estimated"
+    } else if !is_current && !view.alarms.is_empty() {
+        "last known"
+    } else {
+        ""
     };
     let inner = surface.pane(area, bold("Alarms"), note);
     let raised = [AlarmKind::Corrupt, AlarmKind::NoSpace];
@@ -94,8 +103,9 @@ fn alarm(state: &State, kind: AlarmKind, columns: u16) -> [StyledLine; 4] {
     let key = finding.and_then(|f| action(action_of(&f.next)?)).map(|a| action_hint(state, a.id, a.footer));
     // etcd does not store when an alarm was raised.
     let since = finding.and_then(|f| state.shown.findings_since.get(&f.key));
-    let time = since
-        .filter(|_| view.has_responses())
-        .map(|since| format!("seen for {}", age(state.shown.time_since(*since))));
+    let time = match since {
+        Some(since) if view.has_responses() => format!("seen for {}", age(state.shown.time_since(*since))),
+        _ => String::new(),
+    };
     [marked(Mark::Critical, kind.as_str()), members, spans![key], muted(time)]
 }

@@ -7,36 +7,44 @@ use crate::dashboard::state::{ActionId, Screen, State};
 use crate::dashboard::ui::style::BADGE;
 use crate::dashboard::ui::surface::Surface;
 use crate::dashboard::ui::text::keys::key;
-use crate::dashboard::ui::text::lines::{muted, spans, styled};
+use crate::dashboard::ui::text::lines::{StyledLine, muted, spans, styled};
 use crate::ops::plan::PlanRequest;
 
 pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
-    let is_incident = state.shown.verdict.kind.is_incident();
-    let Some(guide) = state.session.demo.filter(|guide| guide.has_stopped_member || !is_incident) else {
+    let Some(guide) = state.session.demo else { return };
+    // The guide has no advice for an incident that it has not asked for.
+    if state.shown.verdict.kind.is_incident() && !guide.has_stopped_member {
         return;
-    };
-    let press = |action, text: &str| spans!["Press ", key(state.keymap.first(action)), " ", text];
-    let running = state.running_now().map(|operation| &operation.plan.request);
-    let text = match (running, guide.defrag_delay, DemoGuide::STEPS.get(guide.done_steps)) {
-        (Some(PlanRequest::Defragment(_)), Some(delay), _) => {
-            format!("The lab adds {} s to each defragmentation, as a slow disk would.", delay.as_secs())
-                .into()
-        }
-        (Some(_), ..) => "Wait until the operation is done.".into(),
-        (None, _, Some((action, text))) => {
-            spans![
-                muted(format!("{}/{}  ", guide.done_steps + 1, DemoGuide::STEPS.len())),
-                press(*action, text)
-            ]
-        }
-        _ if !guide.has_stopped_member => {
-            press(ActionId::LabMenu, "and kill the leader. See what the other members do.")
-        }
-        _ if is_incident => spans![
-            press(ActionId::Show(Screen::Internals), "for the Raft log. "),
-            press(ActionId::LabMenu, "and repair all.")
-        ],
-        _ => "Done. Try the screens 1 to 8. For lessons, run: etcdtop lab course".into(),
-    };
-    surface.line(area.inner(Margin::new(1, 0)), spans![styled(" DEMO ", BADGE), " ", text]);
+    }
+    surface.line(area.inner(Margin::new(1, 0)), spans![styled(" DEMO ", BADGE), " ", advice(state, guide)]);
+}
+
+fn advice(state: &State, guide: DemoGuide) -> StyledLine {
+    if let Some(operation) = state.running_now() {
+        return match (&operation.plan.request, guide.defrag_delay) {
+            (PlanRequest::Defragment(_), Some(delay)) => {
+                format!("The lab adds {} s to each defragmentation, as a slow disk would.", delay.as_secs())
+                    .into()
+            }
+            _ => "Wait until the operation is done.".into(),
+        };
+    }
+    if let Some((action, text)) = DemoGuide::STEPS.get(guide.done_steps) {
+        let number = format!("{}/{}  ", guide.done_steps + 1, DemoGuide::STEPS.len());
+        return spans![muted(number), press(state, *action, text)];
+    }
+    if !guide.has_stopped_member {
+        return press(state, ActionId::LabMenu, "and kill the leader. See what the other members do.");
+    }
+    if state.shown.verdict.kind.is_incident() {
+        return spans![
+            press(state, ActionId::Show(Screen::Internals), "for the Raft log. "),
+            press(state, ActionId::LabMenu, "and repair all.")
+        ];
+    }
+    "Done. Try the screens 1 to 8. For lessons, run: etcdtop lab course".into()
+}
+
+fn press(state: &State, action: ActionId, text: &str) -> StyledLine {
+    spans!["Press ", key(state.keymap.first(action)), " ", text]
 }

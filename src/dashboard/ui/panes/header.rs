@@ -1,8 +1,20 @@
 //! Rows 1 to 3: the verdict, and below it the worst finding, an operation, or values of the whole cluster.
+//!
+//! Rows 2 and 3 show the first of these that exists:
+//!
+//! 1. the finding that `explained_finding` chooses
+//! 2. the operation of another etcdtop, if none runs here
+//! 3. the defragmentations of another tool
+//! 4. the operation of this dashboard, or its unread result
+//! 5. the values of the cluster
+//!
+//! Example: during a rolling defragmentation, both rows show its progress. Then m2 fails while the user is on the
+//! Log screen. That screen has no pane for findings, so the critical finding takes row 3.
 
 use std::time::Duration;
 
 use itertools::Itertools;
+use jiff::Timestamp;
 use ratatui::layout::Constraint::{Fill, Length};
 use ratatui::layout::{Layout, Margin, Rect};
 
@@ -19,7 +31,7 @@ use crate::dashboard::ui::text::lines::{
 };
 use crate::dashboard::ui::text::names::{fit_sentence, name_of, render, shown_state};
 use crate::dashboard::ui::text::values::{per_second, quota_share};
-use crate::diagnose::FindingKind;
+use crate::diagnose::{Finding, FindingKind};
 use crate::model::cluster::verdict::tolerated_failures_text;
 use crate::model::units::{age, time_between};
 use crate::model::{MemberState, Severity, VerdictKind};
@@ -31,18 +43,29 @@ const FROM_PROMETHEUS: &str = "from Prometheus: ping, lag and term are unknown; 
 /// Draws the badges and the clock. Returns the rest of the first row, and the rows below it.
 pub fn draw_clock(state: &State, area: Rect, surface: &mut Surface) -> [Rect; 2] {
     let [first, rest] = area.inner(Margin::new(1, 0)).layout(&Layout::vertical([Length(1), Fill(1)]));
-    let badges = [
-        state.mode.is_replay().then(|| "REPLAY".into()),
-        state.recording.as_ref().map(|_| "REC".into()),
-        state.session.lab.then(|| "LAB".into()),
-        earlier_time(state),
-        state.session.read_only.as_ref().map(|_| "VIEW ONLY".into()),
-    ];
-    let badges = badges.into_iter().flatten().map(|text| styled(format!(" {text} "), BADGE));
+    let badges = badges(state).into_iter().map(|text| styled(format!(" {text} "), BADGE));
     let end = join(badges.chain([muted(state.format_time(state.shown.display_time, "%H:%M"))]), " ");
     let [start, right] = first.layout(&Layout::horizontal([Fill(1), Length(width(&end))]).spacing(1));
     surface.line(right, end);
     [start, rest]
+}
+
+fn badges(state: &State) -> Vec<String> {
+    let mut badges = Vec::new();
+    if state.mode.is_replay() {
+        badges.push("REPLAY".into());
+    }
+    if state.recording.is_some() {
+        badges.push("REC".into());
+    }
+    if state.session.lab {
+        badges.push("LAB".into());
+    }
+    badges.extend(earlier_time(state));
+    if state.session.read_only.is_some() {
+        badges.push("VIEW ONLY".into());
+    }
+    badges
 }
 
 /// Returns a text such as `14:00:03, 2 min ago`.
@@ -67,7 +90,9 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     let operations = &state.shown.operations;
     if let Some(finding) = explained_finding(state) {
         surface.lines(rest, worst_finding::lines(state, finding, rest.width));
-    } else if let Some(other) = operations.elsewhere().filter(|_| operations.running().is_none()) {
+    } else if operations.running().is_none()
+        && let Some(other) = operations.elsewhere()
+    {
         summary::draw_other(state, rest, surface, &other);
     } else if let Some(run) = WatchedRun::on_screen(state) {
         surface.lines(rest, summary::watched_lines(state, &run));
@@ -76,16 +101,25 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     } else {
         surface.lines(rest, cluster_lines(state, rest.width));
     }
-    // Only the Overview has a pane for a finding that starts during an operation.
-    if state.screen != Screen::Overview
-        && operations.running().is_some_and(|operation| !operation.plan.request.is_member_operation())
-        && let Some(finding) = worst_finding::worst_problem(state)
-            .filter(|f| f.severity == Severity::Critical && !matches!(f.kind, FindingKind::Alarm(_)))
-    {
+    if let Some(finding) = finding_during_operation(state) {
         let last = rest.rows().next_back().unwrap_or_default();
         let text = fit_sentence(state, &finding.line(), last.width.saturating_sub(2));
         surface.line(last, pad(marked(finding.severity, text), last.width));
     }
+}
+
+/// Returns the critical finding that takes the last row while an operation runs.
+fn finding_during_operation(state: &State) -> Option<&Finding> {
+    let operation = state.shown.operations.running()?;
+    // The Overview has a pane for findings.
+    if state.screen == Screen::Overview || operation.plan.request.is_member_operation() {
+        return None;
+    }
+    let finding = worst_finding::worst_problem(state)?;
+    if finding.severity != Severity::Critical || matches!(finding.kind, FindingKind::Alarm(_)) {
+        return None;
+    }
+    Some(finding)
 }
 
 fn verdict_line(state: &State, columns: u16) -> StyledLine {
@@ -109,32 +143,19 @@ fn verdict_line(state: &State, columns: u16) -> StyledLine {
 /// The longest text comes first.
 fn verdict_notes(state: &State) -> Vec<String> {
     let view = &state.shown.view;
-    let listed = state.shown.view.member_count();
     if state.shown.verdict.kind == VerdictKind::ReadOnly {
         return vec!["puts fail, reads and deletes work".into(), "reads and deletes work".into()];
     }
     if state.shown.verdict.kind == VerdictKind::QuorumLost {
         return vec!["writes and linearizable reads fail".into(), "writes fail".into()];
     }
+    let listed = view.member_count();
     // In an outage, the cause contains the numbers.
     if listed == 0 || view.outage().is_some() {
         return Vec::new();
     }
-    let healthy = view.healthy_count();
-    let running = state.shown.operations.running().filter(|operation| !operation.has_lost_call());
-    let own = running.and_then(Operation::defragmented_member);
-    let stalled = view.members.iter().filter(|m| m.state == MemberState::Defragmenting);
-    let stalled: Vec<_> = stalled.filter_map(|m| m.id).collect();
-    if stalled.len() > 1 {
-        return vec![format!("{} members are being defragmented", stalled.len())];
-    }
-    if let Some(member) = own.or(stalled.first().copied()) {
-        let name = view.name_of(member);
-        let responding = view.members.iter().filter(|m| m.listed && m.state.is_responding()).count();
-        return vec![
-            format!("{responding} of {listed} members responding, {name} is being defragmented"),
-            format!("{name} is being defragmented"),
-        ];
+    if let Some(notes) = defragmentation_notes(state) {
+        return notes;
     }
     // The members do not respond, and only the operation explains why they do not count as hung yet.
     let waiting = view.members.iter().filter(|m| m.state == MemberState::Slow && m.latency.is_none()).count();
@@ -144,11 +165,39 @@ fn verdict_notes(state: &State) -> Vec<String> {
             format!("{waiting}/{listed} busy"),
         ];
     }
+    health_notes(state)
+}
+
+/// Returns `None` if no member is being defragmented.
+fn defragmentation_notes(state: &State) -> Option<Vec<String>> {
+    let view = &state.shown.view;
+    let stalled = view.members.iter().filter(|m| m.state == MemberState::Defragmenting);
+    let stalled: Vec<_> = stalled.filter_map(|m| m.id).collect();
+    if stalled.len() > 1 {
+        return Some(vec![format!("{} members are being defragmented", stalled.len())]);
+    }
+    let running = state.shown.operations.running().filter(|operation| !operation.has_lost_call());
+    let own = running.and_then(Operation::defragmented_member);
+    let name = view.name_of(own.or(stalled.first().copied())?);
+    let responding = view.members.iter().filter(|m| m.listed && m.state.is_responding()).count();
+    Some(vec![
+        format!("{responding} of {} members responding, {name} is being defragmented", view.member_count()),
+        format!("{name} is being defragmented"),
+    ])
+}
+
+/// Counts the healthy members. If all are healthy, it counts those with the worst finding.
+fn health_notes(state: &State) -> Vec<String> {
+    let view = &state.shown.view;
+    let listed = view.member_count();
+    let healthy = view.healthy_count();
     let tolerated = view.tolerated_failures().map(|n| format!(", {}", tolerated_failures_text(n)));
     let tolerated = tolerated.unwrap_or_default();
     let states = view.members.iter().map(|m| shown_state(state, m));
     let worst = states.filter(|(mark, _)| *mark >= Mark::Warning).max_set_by_key(|(mark, _)| *mark);
-    if let Some((_, problem)) = worst.first().filter(|_| healthy == listed) {
+    if healthy == listed
+        && let Some((_, problem)) = worst.first()
+    {
         let count = worst.iter().filter(|(_, label)| label == problem).count();
         return vec![
             format!("{count} of {listed} members: {problem}{tolerated}"),
@@ -171,34 +220,39 @@ fn verdict_notes(state: &State) -> Vec<String> {
 
 /// Returns the reason of a verdict that no finding explains, and the values of a healthy cluster.
 fn cluster_lines(state: &State, columns: u16) -> Vec<StyledLine> {
-    let (verdict, view) = (&state.shown.verdict, &state.shown.view);
+    let verdict = &state.shown.verdict;
     let mut lines = Vec::new();
     if !verdict.reason.is_empty() {
         let mark = Mark::from(verdict.kind);
         lines = hang_to(marked(mark, ""), styled(render(state, &verdict.reason), mark.style()), columns, 2);
     }
     if verdict.kind == VerdictKind::Healthy {
-        let term = view.term.map(|term| format!(", term {}", term.0));
-        let full = state.shown.time_to_quota.map(|left| format!(", full in ~{}", age(left)));
-        let db = view.fullest_db().map(|(size, quota)| {
-            spans![format!("db {size} of {quota} ("), quota_share(Some(size.share_of(quota))), ")", full]
-        });
-        let values = [
-            // The age comes first, because all values are as old as the last poll.
-            spans![poll_age(state)],
-            spans![view.leader.map(|id| spans!["leader ", name_of(state, id), term])],
-            spans![state.shown.history().write_rate().map(|rate| format!("{} writes/s", per_second(rate)))],
-            spans![db],
-        ];
-        lines.push(join_fitting(values, "   ", columns));
+        lines.push(join_fitting(cluster_values(state), "   ", columns));
     }
-    let sources = [
-        view.is_from_prometheus.then(|| FROM_PROMETHEUS.into()),
-        describe_last_snapshot(state),
-        Some(state.session.origin.clone()),
-    ];
+    let mut sources = Vec::new();
+    if state.shown.view.is_from_prometheus {
+        sources.push(FROM_PROMETHEUS.into());
+    }
+    sources.extend(describe_last_snapshot(state));
+    sources.push(state.session.origin.clone());
     lines.push(muted(join_fitting(sources, "   ", columns)));
     lines
+}
+
+fn cluster_values(state: &State) -> [StyledLine; 4] {
+    let view = &state.shown.view;
+    let term = view.term.map(|term| format!(", term {}", term.0));
+    let full = state.shown.time_to_quota.map(|left| format!(", full in ~{}", age(left)));
+    let db = view.fullest_db().map(|(size, quota)| {
+        spans![format!("db {size} of {quota} ("), quota_share(Some(size.share_of(quota))), ")", full]
+    });
+    [
+        // The age comes first, because all values are as old as the last poll.
+        spans![poll_age(state)],
+        spans![view.leader.map(|id| spans!["leader ", name_of(state, id), term])],
+        spans![state.shown.history().write_rate().map(|rate| format!("{} writes/s", per_second(rate)))],
+        spans![db],
+    ]
 }
 
 /// Returns a text such as `last snapshot: 6 h ago, verified`. The result is `None` if unknown.
@@ -208,31 +262,38 @@ fn describe_last_snapshot(state: &State) -> Option<String> {
     let Some(Ok(_)) = &snapshots.listing else { return None };
     let journal = &state.shown.operations.history;
     let last = last_snapshot(journal, &state.session.snapshot_path, snapshots.saved(), Some(cluster));
-    let (taken_at, detail) = match (snapshots.newest(cluster), last) {
-        (newest, Some((at, Some(file)))) if newest.is_none_or(|newest| newest.path != file) => {
-            (at, "in another directory")
-        }
-        (Some(newest), _) if snapshots.is_verified(newest) => (newest.taken_at, "verified"),
-        (Some(newest), _) => (newest.taken_at, "not verified"),
-        (None, _) => return Some("last snapshot: none".into()),
-    };
+    let newest = snapshots.newest(cluster);
+    if let Some((taken_at, Some(file))) = last
+        && newest.is_none_or(|newest| newest.path != file)
+    {
+        return Some(snapshot_line(state, taken_at, "in another directory"));
+    }
+    let Some(newest) = newest else { return Some("last snapshot: none".into()) };
+    let detail = if snapshots.is_verified(newest) { "verified" } else { "not verified" };
+    Some(snapshot_line(state, newest.taken_at, detail))
+}
+
+fn snapshot_line(state: &State, taken_at: Timestamp, detail: &str) -> String {
     let old = state.shown.time_since(taken_at);
     // The age has no seconds, because this row is always visible.
     let when = if old < Duration::from_secs(60) { "just now".into() } else { format!("{} ago", age(old)) };
-    Some(format!("last snapshot: {when}, {detail}"))
+    format!("last snapshot: {when}, {detail}")
 }
 
-/// Returns a text such as `polled 15 s ago, every 1 min`. The result is `None` with an interval of a second.
-fn poll_age(state: &State) -> Option<String> {
-    let age_of_view = state.shown.time_since(state.shown.view.at);
-    let every = (state.shown.interval != Duration::from_secs(1))
-        .then(|| format!("every {}", state.shown.format_interval()));
+/// Returns a text such as `polled 15 s ago, every 1 min`. It leaves out a small age, and the default interval.
+fn poll_age(state: &State) -> String {
+    let has_default_interval = state.shown.interval == Duration::from_secs(1);
+    let every = format!("every {}", state.shown.format_interval());
     if state.shown.view.is_from_prometheus {
-        return every.map(|every| format!("scraped {every}"));
+        return if has_default_interval { String::new() } else { format!("scraped {every}") };
     }
-    if age_of_view < AGE_STEP || state.mode.can_return_to_live() {
-        return every;
+    let mut parts = Vec::new();
+    let age_of_view = state.shown.time_since(state.shown.view.at);
+    if age_of_view >= AGE_STEP && !state.mode.can_return_to_live() {
+        parts.push(format!("polled {} ago", age(age_of_view)));
     }
-    let polled = format!("polled {} ago", age(age_of_view));
-    Some(every.map_or(polled.clone(), |every| format!("{polled}, {every}")))
+    if !has_default_interval {
+        parts.push(every);
+    }
+    parts.join(", ")
 }

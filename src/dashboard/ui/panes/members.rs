@@ -15,7 +15,7 @@ use crate::dashboard::ui::text::names::{
 };
 use crate::dashboard::ui::text::values::{member_value, value, warn_if};
 use crate::dashboard::ui::widgets::grid::MEDIUM;
-use crate::dashboard::ui::widgets::table::{Column, TablePane};
+use crate::dashboard::ui::widgets::table::{Column, Priority, TablePane};
 use crate::dashboard::ui::widgets::time_axis::{TimeAxis, span_title};
 use crate::diagnose::history::phases::MemberPhase;
 use crate::diagnose::readings::Aggregate;
@@ -43,36 +43,50 @@ pub fn table<'a>(
 
 /// Returns the columns of the Members pane.
 pub fn columns(state: &State, pane_width: u16) -> Vec<MemberColumn<'_>> {
-    let signal = |title: &str, rank, signal: &'static str| {
-        let cell = move |m: &MemberView| member_value(&state.shown.readings, m, signal, Aggregate::Now);
-        Column::right(title, rank, cell).at_least(9)
+    let is_narrow = pane_width < MEDIUM;
+    let mut columns = if is_narrow {
+        vec![name_with_role(state)]
+    } else {
+        vec![name_column(state, "NAME"), Column::left("  ROLE", Priority::VeryHigh, role)]
     };
-    let ping =
-        |m: &MemberView| warn_if(m.state == MemberState::Slow, value(state.shown.ping(m).map(latency)));
-    let revision =
-        |m: &MemberView| value(m.status.as_ref().and_then(MemberStatus::known_revision).map(format_revision));
-    let mut columns = vec![
-        if pane_width < MEDIUM { name_with_role(state) } else { name_column(state, "NAME") },
-        Column::left("  ROLE", 1, role),
+    columns.extend([
         state_column(state, STATE_WIDTH),
         index_column(),
-        lag_column(2),
-        signal("FSYNC", 2, names::FSYNC).sort_by(SortColumn::Fsync),
-        signal("COMMIT", 4, names::COMMIT),
-        signal("PEER RTT", 5, names::ROUND_TRIP),
-        Column::right("PING", 3, ping).at_least(7).sort_by(SortColumn::Ping),
-        Column::right("REVISION", 8, revision),
-        Column::left("ENDPOINT", 7, |m: &MemberView| muted(value(m.endpoint.as_ref()))),
-        strip_column(state, if pane_width < MEDIUM { 11 } else { pane_width / 6 }),
-    ];
-    if pane_width < MEDIUM {
-        columns.remove(1);
-    }
+        lag_column(Priority::High),
+        signal_column(state, "FSYNC", Priority::High, names::FSYNC).sort_by(SortColumn::Fsync),
+        signal_column(state, "COMMIT", Priority::Low, names::COMMIT),
+        signal_column(state, "PEER RTT", Priority::Low, names::ROUND_TRIP),
+        Column::right("PING", Priority::Medium, |m| ping(state, m)).at_least(7).sort_by(SortColumn::Ping),
+        Column::right("REVISION", Priority::Lowest, revision),
+        Column::left("ENDPOINT", Priority::VeryLow, |m: &MemberView| muted(value(m.endpoint.as_ref()))),
+    ]);
     if common_version(state).is_none() {
-        let version = |m: &MemberView| value(m.status.as_ref().map(|status| &status.version));
-        columns.insert(columns.len() - 1, Column::left("ETCD", 3, version));
+        columns.push(Column::left("ETCD", Priority::Medium, version));
     }
+    columns.push(strip_column(state, if is_narrow { 11 } else { pane_width / 6 }));
     columns
+}
+
+fn signal_column<'a>(
+    state: &'a State,
+    title: &str,
+    priority: Priority,
+    signal: &'static str,
+) -> MemberColumn<'a> {
+    Column::right(title, priority, move |m| member_value(&state.shown.readings, m, signal, Aggregate::Now))
+        .at_least(9)
+}
+
+fn ping(state: &State, m: &MemberView) -> StyledLine {
+    warn_if(m.state == MemberState::Slow, value(state.shown.ping(m).map(latency)))
+}
+
+fn revision(m: &MemberView) -> StyledLine {
+    value(m.status.as_ref().and_then(MemberStatus::known_revision).map(format_revision))
+}
+
+fn version(m: &MemberView) -> StyledLine {
+    value(m.status.as_ref().map(|status| &status.version))
 }
 
 /// Returns `None` if the members have different versions.
@@ -80,12 +94,16 @@ pub fn common_version(state: &State) -> Option<String> {
     let statuses = state.shown.view.members.iter().filter_map(|m| m.status.as_ref());
     match statuses.map(|status| &status.version).all_equal_value() {
         Ok(version) => Some(format!("etcd {version}")),
-        Err(different) => different.is_none().then(String::new),
+        // No member has reported its version.
+        Err(None) => Some(String::new()),
+        Err(Some(_)) => None,
     }
 }
 
 pub fn name_column<'a>(state: &'a State, title: &str) -> MemberColumn<'a> {
-    let column = Column::sized(title, 0, 6..=names_width(state), |m, columns| name(state, m, columns));
+    let column = Column::sized(title, Priority::Essential, 6..=names_width(state), |m, columns| {
+        name(state, m, columns)
+    });
     if title.is_empty() { column } else { column.sort_by(SortColumn::Name) }
 }
 
@@ -96,7 +114,8 @@ pub fn name_with_role(state: &State) -> MemberColumn<'_> {
         let role = role_suffix(m);
         spans![name(state, m, columns.saturating_sub(width(&role))), role]
     };
-    Column::sized("NAME", 0, 6 + suffix..=names_width(state) + suffix, cell).sort_by(SortColumn::Name)
+    Column::sized("NAME", Priority::Essential, 6 + suffix..=names_width(state) + suffix, cell)
+        .sort_by(SortColumn::Name)
 }
 
 fn role(m: &MemberView) -> StyledLine {
@@ -111,7 +130,7 @@ pub fn state_column(state: &State, min_width: u16) -> MemberColumn<'_> {
         (Mark::Running, label) => styled(marked(Mark::Running, label), member_style(state, m.id)),
         (mark, label) => marked(mark, spans![label, problem_time(state, m)]),
     };
-    Column::left("STATE", 0, cell).at_least(min_width).sort_by(SortColumn::State)
+    Column::left("STATE", Priority::Essential, cell).at_least(min_width).sort_by(SortColumn::State)
 }
 
 /// Returns for how long a member has been unhealthy. `>` means that it already was when etcdtop started.
@@ -121,13 +140,16 @@ fn problem_time(state: &State, m: &MemberView) -> Option<String> {
     }
     let unnoticed = if m.state == MemberState::Hung { HUNG_AFTER } else { Duration::ZERO };
     let time = time_between(m.since, state.shown.view.at) + unnoticed;
+    if time.as_secs() == 0 {
+        return None;
+    }
     let is_older =
         m.status.is_none() || state.shown.history().started_at().is_some_and(|start| m.since <= start);
-    (time.as_secs() > 0).then(|| format!(" {}{}", if is_older { ">" } else { "" }, age(time)))
+    Some(format!(" {}{}", if is_older { ">" } else { "" }, age(time)))
 }
 
 pub fn index_column<'a>() -> MemberColumn<'a> {
-    Column::right("RAFT INDEX", 0, |m: &MemberView| {
+    Column::right("RAFT INDEX", Priority::Essential, |m: &MemberView| {
         value(m.status.as_ref().and_then(MemberStatus::known_index).map(|index| thousands(index.0)))
     })
 }
@@ -136,8 +158,8 @@ pub fn lag(lag: Option<u64>) -> StyledLine {
     warn_if(lag.is_some_and(|lag| lag > MAX_LAG), value(lag.map(thousands)))
 }
 
-pub fn lag_column<'a>(rank: u8) -> MemberColumn<'a> {
-    Column::right("LAG", rank, |m: &MemberView| lag(m.lag)).sort_by(SortColumn::Lag)
+pub fn lag_column<'a>(priority: Priority) -> MemberColumn<'a> {
+    Column::right("LAG", priority, |m: &MemberView| lag(m.lag)).sort_by(SortColumn::Lag)
 }
 
 /// The states of each member over time: a thick line as the leader, a thin one if healthy, blocks for a problem.
@@ -149,9 +171,10 @@ pub fn strip_column(state: &State, min_width: u16) -> MemberColumn<'_> {
         let stall = progress.as_ref().and_then(|progress| progress.stall_of(id));
         let cells = (0..columns).map(|x| {
             let (from, to) = (axis.time_at(x), axis.time_at(x + 1));
-            let is_stalled = stall.is_some_and(|[start, end]| start < to && from <= end);
-            let phase =
-                axis.history.worst_phase(id, from, to).max(is_stalled.then_some(MemberPhase::Defragmenting));
+            let mut phase = axis.history.worst_phase(id, from, to);
+            if stall.is_some_and(|[start, end]| start < to && from <= end) {
+                phase = phase.max(Some(MemberPhase::Defragmenting));
+            }
             let (symbol, style) = match phase {
                 None => (" ", PLAIN),
                 Some(MemberPhase::Healthy) => ("─", OK),
@@ -166,5 +189,5 @@ pub fn strip_column(state: &State, min_width: u16) -> MemberColumn<'_> {
         cells.collect()
     };
     let title = format!("{}{}", if min_width < 8 { "" } else { "LAST " }, span_title(state));
-    Column::sized(title, 0, min_width..=min_width, strip).grow_to(u16::MAX)
+    Column::sized(title, Priority::Essential, min_width..=min_width, strip).grow_to(u16::MAX)
 }

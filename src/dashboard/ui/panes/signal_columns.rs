@@ -5,7 +5,7 @@ use crate::dashboard::ui::style::{CRITICAL, CURSOR, LEADER, Mark};
 use crate::dashboard::ui::text::keys::key;
 use crate::dashboard::ui::text::lines::{StyledLine, muted, spans, styled};
 use crate::dashboard::ui::text::names::{name, names_width};
-use crate::dashboard::ui::widgets::table::Column;
+use crate::dashboard::ui::widgets::table::{Column, Priority};
 use crate::model::{MemberView, Role};
 
 /// A value such as `310 KiB/s`, and its mark.
@@ -21,21 +21,29 @@ pub fn member_columns<'a, R: 'a>(
 ) -> (Vec<Column<'a, R>>, Option<StyledLine>) {
     let all = state.members();
     let whole = (names_width(state) + 3).max(MIN_WIDTH + 2);
-    let count = usize::from(room / whole).max(MIN_MEMBERS.min(usize::from(room / (MIN_WIDTH + 2)))).max(1);
-    let shown =
-        all.rows.iter().copied().enumerate().skip((all.position + 1).saturating_sub(count)).take(count);
-    let columns = shown.map(|(position, m)| {
-        let cursor = (all.has_selection && position == all.position).then(|| key(CURSOR));
-        let mark = match m.role {
-            _ if m.state.has_failed() && !m.state.is_responding() => {
-                Some(styled(format!(" {}", Mark::Critical.symbol()), CRITICAL))
-            }
-            Role::Leader => Some(key(format!(" {LEADER}"))),
-            _ => None,
-        };
-        let style = if m.state.is_responding() { std::convert::identity } else { muted };
-        Column::right(spans![cursor, name(state, m, 30), mark], 0, move |row| style(cell(row, m)))
-            .cut_end(MIN_WIDTH)
-    });
-    (columns.collect(), (count < all.total).then(|| format!("+{} more", all.total - count).into()))
+    let with_whole_names = usize::from(room / whole);
+    let with_wrapped_names = usize::from(room / (MIN_WIDTH + 2));
+    let count = with_whole_names.max(with_wrapped_names.min(MIN_MEMBERS)).max(1);
+    let first = (all.position + 1).saturating_sub(count);
+    let mut columns = Vec::new();
+    for (position, m) in all.rows.iter().copied().enumerate().skip(first).take(count) {
+        let cursor = if all.has_selection && position == all.position { CURSOR } else { "" };
+        let title = spans![key(cursor), name(state, m, 30), mark(m)];
+        let column = Column::right(title, Priority::Essential, move |row| {
+            if m.state.is_responding() { cell(row, m) } else { muted(cell(row, m)) }
+        });
+        columns.push(column.cut_end(MIN_WIDTH));
+    }
+    let note = if count < all.total { Some(format!("+{} more", all.total - count).into()) } else { None };
+    (columns, note)
+}
+
+fn mark(m: &MemberView) -> Option<StyledLine> {
+    if m.state.has_failed() && !m.state.is_responding() {
+        return Some(styled(format!(" {}", Mark::Critical.symbol()), CRITICAL));
+    }
+    if m.role == Role::Leader {
+        return Some(key(format!(" {LEADER}")));
+    }
+    None
 }

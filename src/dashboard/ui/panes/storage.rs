@@ -13,7 +13,7 @@ use crate::dashboard::ui::text::lines::{StyledLine, first_fitting, spans, styled
 use crate::dashboard::ui::text::names::{is_defragmenting, member_style};
 use crate::dashboard::ui::text::values::{quota_mark, quota_share, value};
 use crate::dashboard::ui::widgets::bar::{cells, gauge, legend, repeat, two_part_bar};
-use crate::dashboard::ui::widgets::table::Column;
+use crate::dashboard::ui::widgets::table::{Column, Priority};
 use crate::model::units::{latency, round_bytes, span};
 use crate::model::{MemberStatus, MemberView, Quota};
 use crate::ops::journal::operation::StepState;
@@ -49,20 +49,22 @@ pub fn bar_column(state: &State, min_width: u16) -> MemberColumn<'_> {
         let reclaimed = cells(before.unwrap_or(size).share_of(scale), columns).saturating_sub(width(&bar));
         spans![bar, repeat("╌", reclaimed, OK)]
     };
-    Column::sized("", 0, min_width..=min_width, bar).grow_to(u16::MAX)
+    Column::sized("", Priority::Essential, min_width..=min_width, bar).grow_to(u16::MAX)
 }
 
 pub fn size_columns<'a>() -> [MemberColumn<'a>; 3] {
     let reclaimable = |m: &MemberView| value(m.status.as_ref().and_then(MemberStatus::reclaimable));
     [
-        Column::right(" IN USE", 0, |m: &MemberView| value(m.in_use())).sort_by(SortColumn::InUse),
-        Column::right("DB SIZE", 0, |m: &MemberView| value(m.db_size())).sort_by(SortColumn::Size),
-        Column::right("RECLAIMABLE", 5, reclaimable).sort_by(SortColumn::Reclaimable),
+        Column::right(" IN USE", Priority::Essential, |m: &MemberView| value(m.in_use()))
+            .sort_by(SortColumn::InUse),
+        Column::right("DB SIZE", Priority::Essential, |m: &MemberView| value(m.db_size()))
+            .sort_by(SortColumn::Size),
+        Column::right("RECLAIMABLE", Priority::VeryLow, reclaimable).sort_by(SortColumn::Reclaimable),
     ]
 }
 
 /// The share of the quota, or the step in a defragmentation. Both have one width, so the bars keep their length.
-pub fn last_column(state: &State, rank: u8, columns: u16) -> MemberColumn<'_> {
+pub fn last_column(state: &State, priority: Priority, columns: u16) -> MemberColumn<'_> {
     if let Some(progress) = shown_defragmentations(state) {
         let cell = move |m: &MemberView, columns| {
             let Some((number, step)) = progress.defragmentation_of(m.id) else { return spans![""] };
@@ -71,7 +73,7 @@ pub fn last_column(state: &State, rank: u8, columns: u16) -> MemberColumn<'_> {
             let texts = texts.into_iter().map(|text| format!("{start} {text}")).chain([start.clone()]);
             styled(first_fitting(texts, columns), mark.style())
         };
-        return Column::sized("STEP", rank, columns..=columns, cell);
+        return Column::sized("STEP", priority, columns..=columns, cell);
     }
     let known =
         state.shown.view.members.iter().map(MemberView::quota).filter(|quota| *quota != Quota::Unknown);
@@ -90,7 +92,7 @@ pub fn last_column(state: &State, rank: u8, columns: u16) -> MemberColumn<'_> {
         spans![share.map(|share| gauge(share, length, style(share))), gap, text]
     };
     let title = first_fitting([title, "QUOTA".into()], columns);
-    Column::sized(title, rank, columns..=columns, cell).sort_by(SortColumn::Quota)
+    Column::sized(title, priority, columns..=columns, cell).sort_by(SortColumn::Quota)
 }
 
 /// Returns the mark of a step, and texts about it with the longest first.

@@ -16,7 +16,7 @@ use crate::dashboard::ui::text::lines::{
 use crate::dashboard::ui::text::names::{MAX_NAME_WIDTH, fit_sentence, render};
 use crate::dashboard::ui::text::values::{per_second, quota_share, value, warn_if};
 use crate::dashboard::ui::widgets::grid::stack;
-use crate::dashboard::ui::widgets::table::{Column, TablePane};
+use crate::dashboard::ui::widgets::table::{Column, Priority, TablePane};
 use crate::model::cluster::fleet::{
     ClusterSummary, ContextRow, ContextStatus, NOT_IN_METRICS, describe_count,
 };
@@ -72,21 +72,28 @@ fn columns(state: &State) -> Vec<Column<'_, ContextRow>> {
         value(summary(r).filter(|s| s.verdict.kind.is_writable()).and_then(|s| s.rate).map(per_second))
     };
     vec![
-        Column::left("VERDICT", 0, verdict),
-        Column::left("CLUSTER", 0, |r: &ContextRow| bold(&r.context))
+        Column::left("VERDICT", Priority::Essential, verdict),
+        Column::left("CLUSTER", Priority::Essential, |r: &ContextRow| bold(&r.context))
             .cut_middle(17)
             .sort_by(SortColumn::Name),
-        Column::right("OK", 0, healthy),
-        Column::sized("REASON", 0, 20..=36, |r, width| fit_sentence(state, &reason(state, r), width))
-            .grow_to(80),
-        Column::right("QUOTA", 0, |r| quota_share(summary(r).and_then(|s| Some(s.db?.share_of(s.quota?)))))
-            .sort_by(SortColumn::Quota),
-        Column::left("LEADER", 5, |r| value(summary(r).and_then(|s| s.leader.as_ref())))
+        Column::right("OK", Priority::Essential, healthy),
+        Column::sized("REASON", Priority::Essential, 20..=36, |r, width| {
+            fit_sentence(state, &reason(state, r), width)
+        })
+        .grow_to(80),
+        Column::right("QUOTA", Priority::Essential, |r| {
+            quota_share(summary(r).and_then(|s| Some(s.db?.share_of(s.quota?))))
+        })
+        .sort_by(SortColumn::Quota),
+        Column::left("LEADER", Priority::Low, |r| value(summary(r).and_then(|s| s.leader.as_ref())))
             .cut_middle(MAX_NAME_WIDTH),
-        Column::right("DB SIZE", 4, |r| value(summary(r).and_then(|s| s.db))).sort_by(SortColumn::Size),
-        Column::left("ETCD", 6, |r| value(summary(r).map(|s| &s.versions).filter(|v| !v.is_empty())))
-            .cut_end(14),
-        Column::right("WRITES/S", 7, rate),
+        Column::right("DB SIZE", Priority::Medium, |r| value(summary(r).and_then(|s| s.db)))
+            .sort_by(SortColumn::Size),
+        Column::left("ETCD", Priority::VeryLow, |r| {
+            value(summary(r).map(|s| &s.versions).filter(|v| !v.is_empty()))
+        })
+        .cut_end(14),
+        Column::right("WRITES/S", Priority::Lowest, rate),
     ]
 }
 
@@ -98,7 +105,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     table.is_old =
         |state, r| r.status() == ContextStatus::Polled(VerdictKind::Unreachable) || is_out_of_date(state, r);
     if let Some(status) = &fleet.prometheus {
-        table.columns.insert(5, Column::right("AGE", 0, |r| data_age(state, r)));
+        table.columns.insert(5, Column::right("AGE", Priority::Essential, |r| data_age(state, r)));
         let text = match status {
             PrometheusStatus::Waiting(address) => muted(format!("waiting for Prometheus at {address}")),
             PrometheusStatus::Answered(line) => muted(line.as_ref()),

@@ -33,10 +33,10 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
         pages.draw(state, list, surface);
         return draw_db_size(state, chart, surface, state.members().selected(), threshold);
     }
+    if state.scroll > 0 && state.has_lease_pages() {
+        return leases::draw_page(state, area, surface);
+    }
     match state.shown.coach.as_ref().and_then(|coach| coach.diagram.as_ref()) {
-        None | Some(Diagram::Logs(_)) if state.scroll > 0 && leases::rows(state) > 0 => {
-            leases::draw_page(state, area, surface);
-        }
         None => draw_cluster(state, area, surface),
         Some(Diagram::Logs(logs)) => draw_with_raft_log(state, area, surface, logs),
         Some(diagram) => {
@@ -83,38 +83,52 @@ fn draw_with_raft_log(state: &State, area: Rect, surface: &mut Surface, logs: &R
     if revisions.is_empty() && lesson.is_some_and(|lesson| lesson.is_about_revisions) {
         return revisions::draw(state, log, surface);
     }
-    let offer = (lesson.is_none() && leases.is_empty())
-        .then(|| leases::offer_page(state, surface, "leases"))
-        .flatten();
+    let offer = if leases.is_empty() { leases::page_hint(state, "leases") } else { None };
     raft_log::draw(state, log, surface, logs, offer);
     leases::draw(state, leases, surface);
 }
 
 fn draw_cluster(state: &State, area: Rect, surface: &mut Surface) {
-    let (mut log, mut pages) = (members::log_table(state), members::pages_table(state, area));
+    // The positions of the panes in `needs`, from the top.
+    const REVISIONS: usize = 0;
+    const LOG: usize = 1;
+    const PAGES: usize = 2;
+    const CHART: usize = 3;
+    const LEASES: usize = 4;
+
+    let mut log = members::log_table(state);
+    let mut pages = members::pages_table(state, area);
     // A scenario with leases shows them in its diagram, and the coach needs the rows.
-    let lease_rows = u16::from(state.shown.lesson().is_none());
-    let mut needs = [revisions::MIN_ROWS, log.height(), pages.height(), 0, lease_rows];
+    let has_leases = state.shown.lesson().is_none();
+    let mut needs = [revisions::MIN_ROWS, log.height(), pages.height(), 0, u16::from(has_leases)];
     // Above the coach, the logs of all members say more than the log and the pages of one.
-    if lease_rows == 0 {
-        needs[2] = if_fitting(state, area, &needs[..2], needs[2]);
+    if !has_leases {
+        needs[PAGES] = if_fitting(state, area, &needs[..PAGES], needs[PAGES]);
     }
     // Free rows go to these parts in this order.
-    let free = |needs: &[u16; 5]| (spare_rows(state, area, &needs[1..])).saturating_sub(needs[0]);
-    needs[0] += free(&needs).min(revisions::height(state, text_columns(area)).saturating_sub(needs[0]));
-    needs[4] += free(&needs).min(leases::rows(state).clamp(1, 3) * lease_rows - lease_rows);
-    if free(&needs) >= 2 && needs[2] > 0 {
+    let missing = revisions::height(state, text_columns(area)).saturating_sub(needs[REVISIONS]);
+    needs[REVISIONS] += free_rows(state, area, &needs).min(missing);
+    if has_leases {
+        needs[LEASES] += free_rows(state, area, &needs).min(leases::rows(state).clamp(1, 3) - 1);
+    }
+    if free_rows(state, area, &needs) >= 2 && needs[PAGES] > 0 {
         log.footnotes.push(muted(LOG_CAPTION));
         pages.footnotes.push(muted(PAGES_CAPTION));
-        [needs[1], needs[2]] = [log.height(), pages.height()];
+        needs[LOG] = log.height();
+        needs[PAGES] = pages.height();
     }
-    if leases::rows(state) <= needs[4] || lease_rows == 0 {
-        needs[3] = if_fitting(state, area, &needs, MIN_CHART_ROWS);
+    if leases::rows(state) <= needs[LEASES] || !has_leases {
+        needs[CHART] = if_fitting(state, area, &needs, MIN_CHART_ROWS);
     }
-    let [revisions, log_area, page_area, chart, leases] = stack(state, area, needs, 3);
+    let [revisions, log_area, page_area, chart, leases] = stack(state, area, needs, CHART);
     revisions::draw(state, revisions, surface);
     log.draw(state, log_area, surface);
     pages.draw(state, page_area, surface);
     draw_db_size(state, chart, surface, state.members().selected(), SizeThreshold::None);
     leases::draw(state, leases, surface);
+}
+
+/// Returns the rows that are left if each pane gets what it needs.
+fn free_rows(state: &State, area: Rect, needs: &[u16]) -> u16 {
+    spare_rows(state, area, &needs[1..]).saturating_sub(needs[0])
 }

@@ -21,7 +21,7 @@ use crate::dashboard::ui::text::names::{name_of, render};
 use crate::dashboard::ui::text::values::value;
 use crate::dashboard::ui::widgets::bar::{legend, two_part_bar};
 use crate::dashboard::ui::widgets::grid::{spacing, spare_rows, stack};
-use crate::dashboard::ui::widgets::table::{Column, TablePane};
+use crate::dashboard::ui::widgets::table::{Column, Priority, TablePane};
 use crate::model::keys::{KeyGroup, WriteCounts, WriteReport, share};
 use crate::model::units::{age, ago, percent, thousands};
 use crate::model::{Bytes, MemberView};
@@ -49,20 +49,21 @@ fn columns<'a>(state: &'a State, heading: &str) -> Vec<Column<'a, KeyRow>> {
         };
         two_part_bar(shares, width, NEUTRAL)
     };
+    let bar_priority = if has_sizes { Priority::VeryHigh } else { Priority::Medium };
+    let writer_priority = if has_sizes { Priority::VeryLow } else { Priority::High };
     let mut columns = vec![
-        Column::left(heading, 0, name).cut_middle(20).sort_by(SortColumn::Name),
-        Column::right("KEYS", 0, |row: &KeyRow| value(row.keys.map(thousands))).sort_by(SortColumn::Keys),
-        Column::sized("", if has_sizes { 1 } else { 3 }, 6..=10, bar).grow_to(40),
-        Column::right("WRITES/S", 0, rate).sort_by(SortColumn::Writes),
-        Column::right("BYTES/S", 4, bytes).sort_by(SortColumn::WrittenBytes),
-        Column::left("MAIN WRITER", if has_sizes { 5 } else { 2 }, |row: &KeyRow| {
-            row.writes.as_ref()?.describe_writers()
-        })
-        .cut_end(14),
+        Column::left(heading, Priority::Essential, name).cut_middle(20).sort_by(SortColumn::Name),
+        Column::right("KEYS", Priority::Essential, |row: &KeyRow| value(row.keys.map(thousands)))
+            .sort_by(SortColumn::Keys),
+        Column::sized("", bar_priority, 6..=10, bar).grow_to(40),
+        Column::right("WRITES/S", Priority::Essential, rate).sort_by(SortColumn::Writes),
+        Column::right("BYTES/S", Priority::Low, bytes).sort_by(SortColumn::WrittenBytes),
+        Column::left("MAIN WRITER", writer_priority, |row: &KeyRow| row.writes.as_ref()?.describe_writers())
+            .cut_end(14),
     ];
     if has_sizes {
-        let live = Column::right("LIVE", 3, |row: &KeyRow| value(row.sizes.map(|s| s.live)));
-        let all = Column::right("ALL", 0, |row: &KeyRow| value(row.sizes.map(|s| s.all())));
+        let live = Column::right("LIVE", Priority::Medium, |row: &KeyRow| value(row.sizes.map(|s| s.live)));
+        let all = Column::right("ALL", Priority::Essential, |row: &KeyRow| value(row.sizes.map(|s| s.all())));
         columns.splice(2..2, [live.sort_by(SortColumn::Live), all.sort_by(SortColumn::Size)]);
     }
     columns

@@ -18,7 +18,7 @@ use crate::dashboard::ui::text::names::{by_label, name_of};
 use crate::dashboard::ui::text::values::{find_signal, highest, value};
 use crate::dashboard::ui::widgets::bar::bar;
 use crate::dashboard::ui::widgets::grid::{WIDE, beside, spare_rows, stack};
-use crate::dashboard::ui::widgets::table::{Column, TablePane};
+use crate::dashboard::ui::widgets::table::{Column, Priority, TablePane};
 use crate::diagnose::describe_unread_clients;
 use crate::diagnose::readings::{Aggregate, Reading, StreamedReads, calls_by_method};
 use crate::diagnose::signals::names;
@@ -108,17 +108,20 @@ fn clients(state: &State, text_columns: u16) -> TablePane<'_, ClientLoad> {
     };
     let rate = |bytes: Option<Bytes>| value(bytes.map(|bytes| format!("{bytes}/s")));
     let columns = vec![
-        Column::left("CLIENT", 0, name).cut_end(20),
-        Column::left("ON", 1, |c: &ClientLoad| by_label(state, &c.member)).cut_middle(22),
-        Column::sized(bar_title, 2, BAR_WIDTHS, move |c: &ClientLoad, width| {
+        Column::left("CLIENT", Priority::Essential, name).cut_end(20),
+        Column::left("ON", Priority::VeryHigh, |c: &ClientLoad| by_label(state, &c.member)).cut_middle(22),
+        Column::sized(bar_title, Priority::High, BAR_WIDTHS, move |c: &ClientLoad, width| {
             bar(share(c.value(order), most), width)
         }),
-        Column::right("BYTES READ", 0, move |c: &ClientLoad| rate(c.reads)).sort_by(Client(Reads)),
-        Column::right("BYTES WRITTEN", 0, move |c: &ClientLoad| rate(c.writes)).sort_by(Client(Writes)),
-        Column::right("CONNECTIONS", 3, |c: &ClientLoad| thousands(c.connections))
+        Column::right("BYTES READ", Priority::Essential, move |c: &ClientLoad| rate(c.reads))
+            .sort_by(Client(Reads)),
+        Column::right("BYTES WRITTEN", Priority::Essential, move |c: &ClientLoad| rate(c.writes))
+            .sort_by(Client(Writes)),
+        Column::right("CONNECTIONS", Priority::Medium, |c: &ClientLoad| thousands(c.connections))
             .sort_by(Client(Connections)),
-        Column::right("TOTAL", 5, |c: &ClientLoad| value(c.known_total())).sort_by(Client(Total)),
-        Column::right("UNSENT", 4, |c: &ClientLoad| c.unsent.to_string()).sort_by(Client(Unsent)),
+        Column::right("TOTAL", Priority::VeryLow, |c: &ClientLoad| value(c.known_total()))
+            .sort_by(Client(Total)),
+        Column::right("UNSENT", Priority::Low, |c: &ClientLoad| c.unsent.to_string()).sort_by(Client(Unsent)),
     ];
     let is_earlier = match state.mode {
         DashboardMode::Paused { .. } => list.total == 0,
@@ -157,18 +160,23 @@ fn writes<'a>(
         keys.min_by_key(|(_, counts)| Reverse(counts.writes())).map(|(key, _)| key.label_below(&prefix.path))
     };
     table.columns = vec![
-        Column::left("PREFIX", 0, |(prefix, _): &PrefixRow| prefix.label()).cut_middle(16),
-        Column::sized("", 2, BAR_WIDTHS, move |(_, counts): &PrefixRow, width| {
+        Column::left("PREFIX", Priority::Essential, |(prefix, _): &PrefixRow| prefix.label()).cut_middle(16),
+        Column::sized("", Priority::High, BAR_WIDTHS, move |(_, counts): &PrefixRow, width| {
             bar(share(counts.writes(), most), width)
         }),
-        Column::right("WRITES/S▼", 0, |(_, counts): &PrefixRow| report.format_rate(counts.writes())),
-        Column::right("BYTES/S", 1, |(_, counts): &PrefixRow| report.byte_rate(counts).to_string()),
-        Column::left("TOP KEY", 3, top_key).cut_middle(16),
+        Column::right("WRITES/S▼", Priority::Essential, |(_, counts): &PrefixRow| {
+            report.format_rate(counts.writes())
+        }),
+        Column::right("BYTES/S", Priority::VeryHigh, |(_, counts): &PrefixRow| {
+            report.byte_rate(counts).to_string()
+        }),
+        Column::left("TOP KEY", Priority::Medium, top_key).cut_middle(16),
     ];
     if rows.iter().any(|(_, counts)| counts.describe_writers().is_some()) {
         table.columns.insert(
             4,
-            Column::left("WRITER", 0, |(_, counts): &PrefixRow| counts.describe_writers()).cut_end(14),
+            Column::left("WRITER", Priority::Essential, |(_, counts): &PrefixRow| counts.describe_writers())
+                .cut_end(14),
         );
     }
     table
@@ -185,9 +193,11 @@ fn calls<'a>(state: &'a State, rows: &'a [CallRow<'a>], text_columns: u16) -> Ta
         });
     let most = rows.iter().map(call_rate).fold(f64::EPSILON, f64::max);
     let mut columns = vec![
-        Column::left("METHOD", 0, |(name, _): &CallRow| StyledLine::from(name.to_string()))
+        Column::left("METHOD", Priority::Essential, |(name, _): &CallRow| StyledLine::from(name.to_string()))
             .cut_end(METHOD_WIDTH),
-        Column::sized("CALLS/S▼", 1, BAR_WIDTHS, move |row, width| bar(call_rate(row) / most, width)),
+        Column::sized("CALLS/S▼", Priority::VeryHigh, BAR_WIDTHS, move |row, width| {
+            bar(call_rate(row) / most, width)
+        }),
     ];
     columns.extend(members);
     TablePane::new(title("Calls", hidden), columns, rows)
@@ -196,14 +206,15 @@ fn calls<'a>(state: &'a State, rows: &'a [CallRow<'a>], text_columns: u16) -> Ta
 fn slow_requests(rows: &[SlowRequests]) -> TablePane<'_, SlowRequests> {
     let most = rows.iter().map(SlowRequests::count).max().unwrap_or(0);
     let columns = vec![
-        Column::left("REQUEST", 0, SlowRequests::label).cut_end(24),
-        Column::sized("", 3, BAR_WIDTHS, move |row: &SlowRequests, width| {
+        Column::left("REQUEST", Priority::Essential, SlowRequests::label).cut_end(24),
+        Column::sized("", Priority::Medium, BAR_WIDTHS, move |row: &SlowRequests, width| {
             bar(share(row.count(), most), width)
         }),
-        Column::right("COUNT", 0, |row: &SlowRequests| thousands(row.count())),
-        Column::right("SLOWEST", 0, |row: &SlowRequests| latency(row.slowest)),
-        Column::right("RESPONSE", 2, |row: &SlowRequests| value(row.largest_response)),
-        Column::left("FROM", 1, |row: &SlowRequests| row.clients.iter().join(", ")).cut_end(15),
+        Column::right("COUNT", Priority::Essential, |row: &SlowRequests| thousands(row.count())),
+        Column::right("SLOWEST", Priority::Essential, |row: &SlowRequests| latency(row.slowest)),
+        Column::right("RESPONSE", Priority::High, |row: &SlowRequests| value(row.largest_response)),
+        Column::left("FROM", Priority::VeryHigh, |row: &SlowRequests| row.clients.iter().join(", "))
+            .cut_end(15),
     ];
     TablePane::new(title("Slow requests", muted("last 5 min, likeliest cause first")), columns, rows)
 }

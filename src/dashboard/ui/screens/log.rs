@@ -16,7 +16,7 @@ use crate::dashboard::ui::text::lines::{
 };
 use crate::dashboard::ui::text::names::{by_label, names_width, render, render_stored};
 use crate::dashboard::ui::widgets::grid::stack;
-use crate::dashboard::ui::widgets::table::{Column, TablePane};
+use crate::dashboard::ui::widgets::table::{Column, Priority, TablePane};
 use crate::diagnose::list_not_read;
 use crate::model::log::entry::LogEntry;
 use crate::model::sentence;
@@ -51,11 +51,11 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
         if matches!(row.subject, LogSubject::Line(_)) { fit_middle(line, columns) } else { line }
     };
     let columns = vec![
-        Column::left("", 0, |row: &LogRow| muted(state.format_event_time(row.at))),
-        Column::sized("", 0, name_width..=name_width, |row: &LogRow, columns| {
+        Column::left("", Priority::Essential, |row: &LogRow| muted(state.format_event_time(row.at))),
+        Column::sized("", Priority::Essential, name_width..=name_width, |row: &LogRow, columns| {
             fit_middle(source(state, row), columns)
         }),
-        Column::sized("", 0, 10..=10, text).grow_to(u16::MAX),
+        Column::sized("", Priority::Essential, 10..=10, text).grow_to(u16::MAX),
     ];
     let position = if state.lists.selected.contains_key(&ListId::Log) {
         hint(state.keymap.first(ActionId::Last), "follow")

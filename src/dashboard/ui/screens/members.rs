@@ -10,10 +10,10 @@ use crate::dashboard::state::State;
 use crate::dashboard::ui::panes::charts;
 use crate::dashboard::ui::panes::signal_columns::member_columns;
 use crate::dashboard::ui::surface::{Surface, text_columns, title};
-use crate::dashboard::ui::text::lines::{join_fitting, muted, wrap_to};
+use crate::dashboard::ui::text::lines::{StyledLine, join_fitting, muted, wrap_to};
 use crate::dashboard::ui::text::values::member_value;
 use crate::dashboard::ui::widgets::grid::{WIDE, beside, stack};
-use crate::dashboard::ui::widgets::table::{Column, TablePane};
+use crate::dashboard::ui::widgets::table::{Column, Priority, TablePane};
 use crate::diagnose::Unit;
 use crate::diagnose::readings::{Aggregate, explain_values};
 use crate::diagnose::signals::{Signal, names};
@@ -21,16 +21,13 @@ use crate::diagnose::signals::{Signal, names};
 /// The names of the signals need this many columns.
 const LABEL_WIDTH: u16 = 20;
 const MEANING_ROWS: u16 = 2;
+const MIN_ROWS_FOR_CHART: u16 = 14;
 
 pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     if state.details.is_some() {
         return details::draw(state, area, surface);
     }
-    let [list, chart] = match area.height {
-        _ if area.width >= WIDE => beside(state, area, [Fill(3), Fill(2)]),
-        ..14 => [area, Rect::ZERO],
-        height => stack(state, area, [1, (height / 3 - 2).max(3)], 0),
-    };
+    let [list, chart] = split(state, area);
     let aggregate = state.signals.aggregate;
     let rows = state.signal_rows();
     let selected = rows.selected();
@@ -41,19 +38,17 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
         member_columns(state, text_columns(list).saturating_sub(LABEL_WIDTH), move |signal: &Signal, m| {
             member_value(&state.shown.readings, m, signal.name, aggregate)
         });
-    let limit = move |signal: &Signal| {
-        let (_, limit) = signal.limits.levels().next().filter(|_| aggregate != Aggregate::SinceStart)?;
-        Some(signal.unit.format(limit))
-    };
     let mut columns = vec![
-        Column::left("", 2, move |signal: &Signal| {
-            firsts.contains(&signal.name).then(|| muted(group(signal)))
+        Column::left("", Priority::High, move |signal: &Signal| {
+            if firsts.contains(&signal.name) { muted(group(signal)) } else { StyledLine::default() }
         }),
-        Column::left("SIGNAL", 0, move |signal| row_title(signal, aggregate)).cut_end(LABEL_WIDTH),
+        Column::left("SIGNAL", Priority::Essential, move |signal| row_title(signal, aggregate))
+            .cut_end(LABEL_WIDTH),
     ];
     columns.extend(members);
-    columns.push(Column::right("LIMIT", 1, move |signal| muted(limit(signal))));
-    columns.push(Column::left("SOURCE", 3, |signal: &Signal| muted(signal.source)).cut_end(36));
+    columns.push(Column::right("LIMIT", Priority::VeryHigh, move |signal| muted(limit(signal, aggregate))));
+    columns
+        .push(Column::left("SOURCE", Priority::Medium, |signal: &Signal| muted(signal.source)).cut_end(36));
 
     let period = match aggregate {
         Aggregate::Now => "now",
@@ -65,15 +60,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     let now = join_fitting([Some(format!("{period}, {unusual} unusual").into()), hidden], ", ", list.width);
     let mut table = TablePane::from_list(title("Signals", now), columns, rows);
     if let Some(signal) = selected {
-        let mut sentences = explain_values(signal, &state.shown.readings, &state.shown.view);
-        // A narrow table has no column for the limits.
-        sentences.insert(
-            sentences.len().min(1),
-            limit(signal).map_or_else(String::new, |limit| format!("Limit: {limit}.")),
-        );
-        let text = join_fitting(sentences, " ", text_columns(list) * MEANING_ROWS - 12);
-        table.footnotes = wrap_to(muted(text), text_columns(list), MEANING_ROWS);
-        table.footnotes.resize(MEANING_ROWS.into(), "".into());
+        table.footnotes = meaning(state, signal, text_columns(list));
     }
     table.draw(state, list, surface);
     if let Some(signal) = selected {
@@ -81,10 +68,44 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     }
 }
 
-fn row_title(signal: &Signal, aggregate: Aggregate) -> String {
-    match (signal.unit, aggregate) {
-        (Unit::Events, Aggregate::Now) => format!("{}, 1 h", signal.label()),
-        _ if signal.name == names::CALLS => "calls of top method".into(),
-        _ => signal.title(),
+/// Returns the areas of the table and of the chart.
+fn split(state: &State, area: Rect) -> [Rect; 2] {
+    if area.width >= WIDE {
+        return beside(state, area, [Fill(3), Fill(2)]);
     }
+    if area.height < MIN_ROWS_FOR_CHART {
+        return [area, Rect::ZERO];
+    }
+    stack(state, area, [1, (area.height / 3 - 2).max(3)], 0)
+}
+
+/// Returns the first limit of a signal. Totals since the start have none.
+fn limit(signal: &Signal, aggregate: Aggregate) -> Option<String> {
+    if aggregate == Aggregate::SinceStart {
+        return None;
+    }
+    let (_, limit) = signal.limits.levels().next()?;
+    Some(signal.unit.format(limit))
+}
+
+/// Always returns the same number of rows, so that the table does not move.
+fn meaning(state: &State, signal: &Signal, columns: u16) -> Vec<StyledLine> {
+    let mut sentences = explain_values(signal, &state.shown.readings, &state.shown.view);
+    // A narrow table has no column for the limits.
+    let limit = limit(signal, state.signals.aggregate).map(|limit| format!("Limit: {limit}."));
+    sentences.insert(sentences.len().min(1), limit.unwrap_or_default());
+    let text = join_fitting(sentences, " ", columns * MEANING_ROWS - 12);
+    let mut rows = wrap_to(muted(text), columns, MEANING_ROWS);
+    rows.resize(MEANING_ROWS.into(), "".into());
+    rows
+}
+
+fn row_title(signal: &Signal, aggregate: Aggregate) -> String {
+    if matches!(signal.unit, Unit::Events) && aggregate == Aggregate::Now {
+        return format!("{}, 1 h", signal.label());
+    }
+    if signal.name == names::CALLS {
+        return "calls of top method".into();
+    }
+    signal.title()
 }

@@ -16,6 +16,7 @@ use crate::dashboard::ui::text::lines::{StyledLine, bold, join_fitting, spans, t
 use crate::dashboard::ui::text::names::names_width;
 use crate::dashboard::ui::text::values::find_signal;
 use crate::dashboard::ui::widgets::grid::{MEDIUM, WIDE, beside, is_compact, spare_rows, stack};
+use crate::dashboard::ui::widgets::table::Priority;
 use crate::diagnose::signals::{Signal, names};
 use crate::diagnose::{Finding, FindingKind, Pane, SizeThreshold};
 use crate::model::MemberView;
@@ -24,6 +25,10 @@ use crate::ops::plan::PlanRequest;
 
 /// With fewer rows for a chart, Members and Storage share one table.
 const MIN_CHART_ROWS: u16 = 4;
+
+/// From this many rows below Storage on, a wide screen has the lists beside the charts.
+const MIN_ROWS_FOR_SIDE_LISTS: u16 = 16;
+const MIN_ROWS_FOR_FOUR_CHARTS: u16 = 13;
 
 /// The title and its note `last known` fit.
 const ALARMS_WIDTH: u16 = 23;
@@ -44,28 +49,70 @@ struct Grid {
 }
 
 impl Grid {
+    /// Chooses one of these layouts.
+    ///
+    /// ```text
+    /// narrow: below 100 columns    medium: from 100 columns         wide: from 160 columns
+    /// ┌───────────────────┐        ┌────────────────────────────┐   ┌────────────────────────────┐
+    /// │ Members           │        │ Members                    │   │ Members                    │
+    /// ├───────────────────┤        ├───────────────────┬────────┤   ├───────────────────┬────────┤
+    /// │ Storage           │        │ Storage           │ Raft   │   │ Storage           │ Raft   │
+    /// ├────────┬──────────┤        ├─────────────┬─────┴────────┤   ├────────┬────────┬─┴────────┤
+    /// │ Alarms │ Findings │        │ chart       │ chart        │   │ chart  │ chart  │ Alarms   │
+    /// ├────────┴──────────┤        ├─────────────┼──────────────┤   │        │        ├──────────┤
+    /// │ Events, if tall   │        │ chart       │ chart        │   ├────────┼────────┤ Findings │
+    /// ├─────────┬─────────┤        ├────────┬────┴─────┬────────┤   │ chart  │ chart  ├──────────┤
+    /// │ chart   │ chart   │        │ Alarms │ Findings │ Events │   │        │        │ Events   │
+    /// └─────────┴─────────┘        └────────┴──────────┴────────┘   └────────┴────────┴──────────┘
+    /// ```
+    ///
+    /// The height changes them:
+    /// - Each layout has two rows of charts if they fit, and else one.
+    /// - A wide screen without enough rows for the lists at the side has the medium layout.
+    /// - On a terminal of fewer than 32 rows, the medium layout has the lists above the charts.
+    /// - If Storage would leave no room for a chart, Storage and Raft are left out. Members then has the sizes.
     fn new(state: &State, area: Rect) -> Self {
-        let mut grid = Self::default();
-        let table = to_u16(state.shown.view.members.len().max(1) + 1);
-        let storage = if area.width >= MEDIUM { table.max(RAFT_ROWS) } else { table };
-        let has_storage = spare_rows(state, area, &[table, storage, 1]) >= MIN_CHART_ROWS;
-        let rest;
-        [grid.members, grid.storage, rest] =
-            stack(state, area, [table, if has_storage { storage } else { 0 }, 1], 2);
-        if area.width >= MEDIUM {
-            [grid.storage, grid.raft] =
-                beside(state, grid.storage, [Fill(1), Length((area.width / 4 + 2).clamp(30, 36))]);
+        let table_rows = to_u16(state.shown.view.members.len().max(1) + 1);
+        let mut storage_rows = if area.width >= MEDIUM { table_rows.max(RAFT_ROWS) } else { table_rows };
+        if spare_rows(state, area, &[table_rows, storage_rows, 1]) < MIN_CHART_ROWS {
+            storage_rows = 0;
         }
-        let charts = if area.width >= WIDE && rest.height >= 16 {
+        let [members, storage, rest] = stack(state, area, [table_rows, storage_rows, 1], 2);
+        let mut grid = Self { members, storage, ..Self::default() };
+        if area.width >= MEDIUM {
+            let raft_width = (area.width / 4 + 2).clamp(30, 36);
+            [grid.storage, grid.raft] = beside(state, storage, [Fill(1), Length(raft_width)]);
+        }
+        let charts = if area.width >= WIDE && rest.height >= MIN_ROWS_FOR_SIDE_LISTS {
             let [charts, side] = beside(state, rest, [Fill(3), Fill(2)]);
             [grid.alarms, grid.findings, grid.events] = stack(state, side, [2, rest.height / 4, 1], 2);
             charts
         } else {
             grid.place_lists(state, rest)
         };
-        grid.charts =
-            stack(state, charts, [if charts.height >= 13 { charts.height / 2 - 2 } else { 0 }, 1], 1);
+        let upper_rows = if charts.height >= MIN_ROWS_FOR_FOUR_CHARTS { charts.height / 2 - 2 } else { 0 };
+        grid.charts = stack(state, charts, [upper_rows, 1], 1);
         grid
+    }
+
+    /// Returns the pane that shows a finding best. `chart` is the chart of its signal, or empty.
+    fn pane_of(&self, finding: &Finding, chart: Rect) -> Rect {
+        if matches!(finding.kind, FindingKind::Alarm(_)) {
+            return self.alarms;
+        }
+        if finding.is_outage() && !self.raft.is_empty() {
+            return self.raft;
+        }
+        if matches!(finding.shown_pane(), Pane::Sizes(_)) && !self.storage.is_empty() {
+            return self.storage;
+        }
+        if signal_of(finding).is_some() && !chart.is_empty() {
+            return chart;
+        }
+        if finding.members.is_empty() && !finding.is_outage() {
+            return self.findings;
+        }
+        self.members
     }
 
     /// Places alarms, findings and events above or below the charts. Returns the area of the charts.
@@ -92,7 +139,12 @@ impl Grid {
 
 pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     let grid = Grid::new(state, area);
-    draw_tables(state, &grid, surface);
+    if grid.storage.is_empty() {
+        draw_members_with_sizes(state, grid.members, surface);
+    } else {
+        draw_members(state, &grid, surface);
+        draw_storage(state, &grid, surface);
+    }
     draw_raft(state, grid.raft, surface);
     draw_alarms(state, grid.alarms, surface);
     findings::draw_findings(state, grid.findings, surface);
@@ -103,64 +155,65 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     }
     let chart_of_finding = draw_charts(state, grid.charts, surface, own).unwrap_or_default();
     if let Some(finding) = worst_problem(state) {
-        let pane = match finding.kind {
-            FindingKind::Alarm(_) => grid.alarms,
-            _ if finding.is_outage() && !grid.raft.is_empty() => grid.raft,
-            _ if matches!(finding.shown_pane(), Pane::Sizes(_)) && !grid.storage.is_empty() => grid.storage,
-            _ if signal_of(finding).is_some() && !chart_of_finding.is_empty() => chart_of_finding,
-            _ if finding.members.is_empty() && !finding.is_outage() => grid.findings,
-            _ => grid.members,
-        };
+        let pane = grid.pane_of(finding, chart_of_finding);
         surface.highlight(pane, Mark::from(finding.severity).color());
     }
 }
 
-fn draw_tables(state: &State, grid: &Grid, surface: &mut Surface) {
-    let columns = grid.members.width;
-    let room = |title: &StyledLine| text_columns(grid.members).saturating_sub(width(title) + 3);
-    let is_combined = grid.storage.is_empty();
-    let [in_use, db_size, reclaimable] = storage::size_columns();
-    if is_combined {
-        let columns = vec![
-            members::name_with_role(state),
-            members::state_column(state, 0),
-            members::index_column(),
-            members::lag_column(2),
-            in_use,
-            db_size,
-            storage::bar_column(state, 5),
-            storage::last_column(state, 1, 10),
-            members::strip_column(state, 5),
-        ];
-        let mut table = members::table(state, title("Members", storage::describe_fullest(state)), columns);
-        table.note = join_fitting([&storage::size_legend(), source(state)], "   ", room(&table.title));
-        return table.draw(state, grid.members, surface);
+fn draw_members_with_sizes(state: &State, area: Rect, surface: &mut Surface) {
+    let [in_use, db_size, _] = storage::size_columns();
+    let columns = vec![
+        members::name_with_role(state),
+        members::state_column(state, 0),
+        members::index_column(),
+        members::lag_column(Priority::High),
+        in_use,
+        db_size,
+        storage::bar_column(state, 5),
+        storage::last_column(state, Priority::VeryHigh, 10),
+        members::strip_column(state, 5),
+    ];
+    let mut table = members::table(state, title("Members", storage::describe_fullest(state)), columns);
+    table.note =
+        join_fitting([&storage::size_legend(), source(state)], "   ", note_width(area, &table.title));
+    table.draw(state, area, surface);
+}
+
+fn draw_members(state: &State, grid: &Grid, surface: &mut Surface) {
+    let mut notes = vec![source(state).to_owned()];
+    if grid.raft.is_empty()
+        && let Some(term) = state.shown.view.term
+    {
+        notes.push(format!("term {}", term.0));
     }
-    let term = state.shown.view.term.filter(|_| grid.raft.is_empty()).map(|term| format!("term {}", term.0));
-    let notes = [Some(source(state).to_owned()), term, members::common_version(state)];
-    let mut table = members::table(state, bold("Members"), members::columns(state, columns));
-    table.note = join_fitting(notes, ", ", room(&table.title));
+    notes.extend(members::common_version(state));
+    let mut table = members::table(state, bold("Members"), members::columns(state, grid.members.width));
+    table.note = join_fitting(notes, ", ", note_width(grid.members, &table.title));
     table.draw(state, grid.members, surface);
     if !is_compact(state) {
         surface.caption(grid.members, "• above etcd's recommendation".into());
     }
+}
 
+fn draw_storage(state: &State, grid: &Grid, surface: &mut Surface) {
+    let [in_use, db_size, reclaimable] = storage::size_columns();
     let columns = vec![
         members::name_column(state, ""),
         storage::bar_column(state, NAME_AND_BAR_WIDTH.saturating_sub(names_width(state)).clamp(9, 24)),
         in_use,
         db_size,
         reclaimable,
-        storage::last_column(state, 0, if columns >= 120 { 18 } else { 15 }),
+        storage::last_column(state, Priority::Essential, if grid.members.width >= 120 { 18 } else { 15 }),
     ];
-    let name = title(
-        "Storage",
-        state.shown.view.members.iter().filter_map(MemberView::db_size).max().map(|s| s.to_string()),
-    );
-    let mut table = members::table(state, name, columns);
+    let largest = state.shown.view.members.iter().filter_map(MemberView::db_size).max();
+    let mut table = members::table(state, title("Storage", largest.map(|size| size.to_string())), columns);
     table.note = spans![storage::size_legend()];
     table.list.has_selection = false;
     table.draw(state, grid.storage, surface);
+}
+
+fn note_width(pane: Rect, title: &StyledLine) -> u16 {
+    text_columns(pane).saturating_sub(width(title) + 3)
 }
 
 /// Returns where the values come from. It is empty if the name of a context says that.
@@ -175,41 +228,51 @@ fn signal_of(finding: &Finding) -> Option<&'static Signal> {
 /// Draws the charts, and what takes the place of the lowest ones. Returns the chart of the worst finding.
 fn draw_charts(
     state: &State,
-    [mut upper, lower]: [Rect; 2],
+    [upper, lower]: [Rect; 2],
     surface: &mut Surface,
     own: Option<&Operation>,
 ) -> Option<Rect> {
-    let progress = shown_defragmentations(state);
-    let is_result_cut = |own| {
-        explained_finding(state).is_some() || wrap(summary::result_line(state, own), lower.width).len() > 2
-    };
-    let mut rows = vec![upper, lower];
+    let mut rows = vec![upper];
     match (own, recovery_plan::shown_plan(state)) {
-        (Some(own), _) if !own.is_running() && is_result_cut(own) => {
+        (Some(own), _) if !own.is_running() && is_result_cut(state, own, lower.width) => {
             operation::draw_result(state, lower, surface, own);
         }
-        // The user takes part in a change of members.
-        (Some(own), _)
-            if own.plan.request.is_member_operation() && own.steps.len() > 1 || own.has_new_learner() =>
-        {
-            operation::draw_steps(
-                state,
-                if upper.is_empty() { lower } else { upper.union(lower) },
-                surface,
-                own,
-            );
-            upper = Rect::ZERO;
+        (Some(own), _) if needs_user(own) => {
+            let area = if upper.is_empty() { lower } else { upper.union(lower) };
+            operation::draw_steps(state, area, surface, own);
+            rows = vec![Rect::ZERO];
         }
         (Some(own), _) if own.is_running() && own.steps.len() > 1 && !is_rolling(own) => {
             operation::draw_steps(state, lower, surface, own);
         }
         (_, Some(plan)) => recovery_plan::draw(state, lower, surface, plan),
         _ => {
+            rows.push(lower);
             rows.retain(|row| !row.is_empty());
-            return draw_chart_rows(state, &rows, surface, progress.as_ref());
         }
     }
-    draw_chart_rows(state, &[upper], surface, progress.as_ref())
+    draw_chart_rows(state, &rows, surface, shown_defragmentations(state).as_ref())
+}
+
+/// The header has two rows for a result, and a finding takes them first.
+fn is_result_cut(state: &State, operation: &Operation, columns: u16) -> bool {
+    explained_finding(state).is_some() || wrap(summary::result_line(state, operation), columns).len() > 2
+}
+
+/// The user takes part in a change of members, so its steps take the place of all charts.
+fn needs_user(operation: &Operation) -> bool {
+    (operation.plan.request.is_member_operation() && operation.steps.len() > 1) || operation.has_new_learner()
+}
+
+/// Returns the name of the signal whose chart shows a finding.
+fn chart_of(finding: &Finding) -> Option<&'static str> {
+    if let Some(signal) = signal_of(finding) {
+        return Some(signal.name);
+    }
+    match finding.shown_pane() {
+        Pane::Sizes(_) => Some(names::DB_SIZE),
+        _ => None,
+    }
 }
 
 /// Draws writes, fsync, db size and CPU. A more important chart replaces the last one.
@@ -220,14 +283,12 @@ fn draw_chart_rows(
     progress: Option<&OperationProgress>,
 ) -> Option<Rect> {
     let areas: Vec<_> = rows.iter().flat_map(|row| beside(state, *row, [Fill(1); 2])).collect();
-    let worst = worst_problem(state);
-    let wanted = worst.and_then(signal_of).map(|signal| signal.name);
-    let wanted =
-        wanted.or(worst.filter(|f| matches!(f.shown_pane(), Pane::Sizes(_))).map(|_| names::DB_SIZE));
+    let wanted = worst_problem(state).and_then(chart_of);
     let mut signals = vec![names::WRITES, names::FSYNC, names::DB_SIZE, names::CPU];
     signals.truncate(areas.len());
-    if let Some(extra) =
-        progress.map(|_| names::RESPONSE_TIME).or(wanted).filter(|name| !signals.contains(name))
+    let extra = if progress.is_some() { Some(names::RESPONSE_TIME) } else { wanted };
+    if let Some(extra) = extra
+        && !signals.contains(&extra)
     {
         signals.pop()?;
         signals.push(extra);

@@ -20,7 +20,7 @@ use crate::dashboard::ui::text::lines::{
 use crate::dashboard::ui::text::values::value;
 use crate::dashboard::ui::widgets::bar::bar;
 use crate::dashboard::ui::widgets::grid::stack;
-use crate::dashboard::ui::widgets::table::{Column, TablePane};
+use crate::dashboard::ui::widgets::table::{Column, Priority, TablePane};
 use crate::model::text::shell_quoted;
 use crate::model::units::{age, ago, thousands, time_between};
 use crate::snapshot::{SavedSnapshot, Verification};
@@ -56,18 +56,21 @@ fn table(state: &State) -> TablePane<'_, SavedSnapshot> {
         None => spans![state.is_of_other_cluster(saved).then_some("other cluster")],
     };
     let columns = vec![
-        Column::left("AGE", 0, |s: &SavedSnapshot| age(state.shown.time_since(s.taken_at))),
-        Column::right("REVISION", 5, revision).sort_by(SortColumn::Revision),
-        Column::right("KEYS", 3, keys),
-        Column::right("SIZE", 0, |s: &SavedSnapshot| s.size.to_string()).sort_by(SortColumn::Size),
-        Column::sized("", 4, 6..=12, move |s: &SavedSnapshot, width| bar(s.size.share_of(largest), width))
-            .grow_to(40),
-        Column::left("VERIFIED", 0, verified),
+        Column::left("AGE", Priority::Essential, |s: &SavedSnapshot| age(state.shown.time_since(s.taken_at))),
+        Column::right("REVISION", Priority::VeryLow, revision).sort_by(SortColumn::Revision),
+        Column::right("KEYS", Priority::Medium, keys),
+        Column::right("SIZE", Priority::Essential, |s: &SavedSnapshot| s.size.to_string())
+            .sort_by(SortColumn::Size),
+        Column::sized("", Priority::Low, 6..=12, move |s: &SavedSnapshot, width| {
+            bar(s.size.share_of(largest), width)
+        })
+        .grow_to(40),
+        Column::left("VERIFIED", Priority::Essential, verified),
         // The end of a file name contains the revision.
-        Column::left("FILE", 0, |s: &SavedSnapshot| name_of(&s.path))
+        Column::left("FILE", Priority::Essential, |s: &SavedSnapshot| name_of(&s.path))
             .cut_middle(22)
             .sort_by(SortColumn::Name),
-        Column::left("", 0, remark),
+        Column::left("", Priority::Essential, remark),
     ];
     let free = directory.free_space.iter().flatten().next().map(|space| format!(", {} free", space.free));
     let name = title("Snapshots", spans![state.session.snapshot_path.display().to_string(), free]);

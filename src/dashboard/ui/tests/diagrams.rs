@@ -191,3 +191,21 @@ fn leases_that_do_not_fit_have_pages() {
         assert!(wanted.iter().all(|text| shown.contains(text)), "{key}: {shown}");
     }
 }
+
+#[test]
+fn page_key_opens_the_leases_whatever_was_drawn() {
+    for (width, height) in [(40, 12), (80, 24), (200, 50)] {
+        for is_drawn in [false, true] {
+            let mut s = state(&[healthy(3)]);
+            s.display.size = (width, height);
+            press(&mut s, "7");
+            update(&mut s, Message::Leases(Ok(serde_json::from_value(lease_list(2)).unwrap())));
+            if is_drawn {
+                draw_frame(&mut s);
+            }
+            press(&mut s, "pgdn");
+            draw_frame(&mut s);
+            assert_eq!((s.scroll, s.mark), (1, None), "{width}x{height}, drawn: {is_drawn}");
+        }
+    }
+}

@@ -16,7 +16,10 @@ const HIGH_FACTOR: f64 = 5.0;
 
 /// Returns a dash for an unknown value.
 pub fn value(value: Option<impl ToString>) -> StyledLine {
-    value.map_or_else(|| muted(UNKNOWN), |value| spans![value.to_string()])
+    match value {
+        Some(value) => spans![value.to_string()],
+        None => muted(UNKNOWN),
+    }
 }
 
 pub fn warn_if(is_warning: bool, text: StyledLine) -> StyledLine {
@@ -35,13 +38,13 @@ pub fn find_signal(name: &str) -> Option<&'static Signal> {
 /// Returns the text of a number with its colour, and two columns for its mark.
 pub fn with_severity(signal: &Signal, number: f64, text: impl Display) -> StyledLine {
     let is_stall = signal.stall.is_some_and(|limit| number >= limit);
-    let (symbol, style) =
-        match if is_stall { Some(Severity::Critical) } else { signal.limits.severity(number) } {
-            None => (" ", PLAIN),
-            Some(Severity::Note) if number >= signal.limits.note * HIGH_FACTOR => ("•", WARNING),
-            Some(Severity::Note) => ("•", PLAIN),
-            Some(severity) => (Mark::from(severity).symbol(), Mark::from(severity).style()),
-        };
+    let severity = if is_stall { Some(Severity::Critical) } else { signal.limits.severity(number) };
+    let (symbol, style) = match severity {
+        None => (" ", PLAIN),
+        Some(Severity::Note) if number >= signal.limits.note * HIGH_FACTOR => ("•", WARNING),
+        Some(Severity::Note) => ("•", PLAIN),
+        Some(severity) => (Mark::from(severity).symbol(), Mark::from(severity).style()),
+    };
     styled(format!("{text} {symbol}"), style)
 }
 
@@ -65,10 +68,12 @@ pub fn member_value(readings: &[Reading], m: &MemberView, signal: &str, aggregat
 }
 
 pub fn quota_mark(share: f64) -> Mark {
-    match share {
-        _ if share > to_share(QUOTA_CRITICAL) => Mark::Critical,
-        _ if share > to_share(QUOTA_WARNING) => Mark::Warning,
-        _ => Mark::Ok,
+    if share > to_share(QUOTA_CRITICAL) {
+        Mark::Critical
+    } else if share > to_share(QUOTA_WARNING) {
+        Mark::Warning
+    } else {
+        Mark::Ok
     }
 }
 

@@ -1,4 +1,10 @@
 //! A pane with a `Table` of ratatui. It chooses the columns that fit, and cuts long cells with an ellipsis.
+//!
+//! While the columns do not fit, the one with the lowest [`Priority`] is hidden. Of equal ones, that is the last.
+//! A column stays only if no column of a higher priority must be cut for it. The sorted column is essential.
+//!
+//! Example: NAME is `Essential`, LAG is `High`, and COMMIT and PEER RTT are `Low`.
+//! A terminal that gets narrower loses PEER RTT, then COMMIT, and then LAG. Only then is NAME cut.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -30,12 +36,23 @@ pub const NO_MATCH: &str = "nothing matches the filter: esc clears it";
 
 type Cell<'a, R> = Box<dyn Fn(&R, u16) -> StyledLine + 'a>;
 
+/// On a narrow terminal, the columns of a lower priority disappear first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Priority {
+    Lowest,
+    VeryLow,
+    Low,
+    Medium,
+    High,
+    VeryHigh,
+    Essential,
+}
+
 pub struct Column<'a, R> {
     pub title: StyledLine,
     /// Returns the text of a row, for a column of this width.
     cell: Cell<'a, R>,
-    /// On a narrow terminal, the columns with the highest rank disappear first.
-    rank: u8,
+    priority: Priority,
     /// The column can shrink to this width. With `None`, it is shown whole or not at all.
     min: Option<u16>,
     /// The width without a cut. With `None`, the cells are measured.
@@ -49,28 +66,28 @@ pub struct Column<'a, R> {
 }
 
 impl<'a, R: 'a> Column<'a, R> {
-    pub fn left<T: IntoLine>(title: impl IntoLine, rank: u8, cell: impl Fn(&R) -> T + 'a) -> Self {
+    pub fn left<T: IntoLine>(title: impl IntoLine, priority: Priority, cell: impl Fn(&R) -> T + 'a) -> Self {
         Self {
             min: None,
             whole: None,
-            ..Self::sized(title, rank, 0..=0, move |row, _| cell(row).into_line())
+            ..Self::sized(title, priority, 0..=0, move |row, _| cell(row).into_line())
         }
     }
 
-    pub fn right<T: IntoLine>(title: impl IntoLine, rank: u8, cell: impl Fn(&R) -> T + 'a) -> Self {
-        Self { alignment: Alignment::Right, ..Self::left(title, rank, cell) }
+    pub fn right<T: IntoLine>(title: impl IntoLine, priority: Priority, cell: impl Fn(&R) -> T + 'a) -> Self {
+        Self { alignment: Alignment::Right, ..Self::left(title, priority, cell) }
     }
 
     /// Creates a column whose cells adapt to its width, such as bars.
     pub fn sized(
         title: impl IntoLine,
-        rank: u8,
+        priority: Priority,
         widths: RangeInclusive<u16>,
         cell: impl Fn(&R, u16) -> StyledLine + 'a,
     ) -> Self {
         let (min, whole) = (Some(*widths.start()), Some(*widths.end()));
         let (title, cell) = (title.into_line(), Box::new(cell));
-        Self { title, cell, rank, min, whole, least: 0, max: 0, alignment: Alignment::Left, sort: None }
+        Self { title, cell, priority, min, whole, least: 0, max: 0, alignment: Alignment::Left, sort: None }
     }
 
     /// Lets the column cut its texts at their ends, down to `min` columns.
@@ -100,11 +117,11 @@ impl<'a, R: 'a> Column<'a, R> {
         Self { sort: Some(column), ..self }
     }
 
-    /// Returns the least and the whole width.
-    fn measure(&self, rows: &[&R]) -> [u16; 2] {
+    fn measure(self, rows: &[&R]) -> MeasuredColumn<'a, R> {
         let cells = rows.iter().map(|row| width(&(self.cell)(row, u16::MAX)));
         let whole = self.whole.unwrap_or_else(|| cells.fold(width(&self.title).max(self.least), u16::max));
-        [self.min.unwrap_or(whole).min(whole), whole]
+        let min = self.min.unwrap_or(whole).min(whole);
+        MeasuredColumn { column: self, min, whole }
     }
 
     /// A title above numbers can take two rows. Other titles are left out if they do not fit.
@@ -116,45 +133,62 @@ impl<'a, R: 'a> Column<'a, R> {
     }
 }
 
-/// Returns the columns that fit into `room`, each with its width. The sorted one always stays.
+struct MeasuredColumn<'a, R> {
+    column: Column<'a, R>,
+    min: u16,
+    whole: u16,
+}
+
+impl<R> MeasuredColumn<'_, R> {
+    /// Returns the width that it needs in a table whose least important column has the priority `lowest`.
+    fn claim(&self, lowest: Priority) -> u16 {
+        if self.column.priority > lowest { self.whole.min(MAX_CLAIM).max(self.min) } else { self.min }
+    }
+}
+
+/// Returns the columns that fit into `room`, each with its width.
 fn choose_columns<'a, R: 'a>(
     state: &State,
     columns: Vec<Column<'a, R>>,
     rows: &[&R],
     room: u16,
 ) -> Vec<(Column<'a, R>, u16)> {
-    let mut measured = Vec::new();
+    let mut shown = Vec::new();
     for mut column in columns {
         if column.sort.is_some() && column.sort == state.sort_column() {
             column.title = key(spans![column.title, "▼"]);
-            column.rank = 0;
+            column.priority = Priority::Essential;
         }
-        measured.push((column.measure(rows), column));
+        shown.push(column.measure(rows));
     }
-    let total =
-        |widths: &[u16]| widths.iter().fold(0, |sum: u16, w| sum.saturating_add(*w).saturating_add(GAP));
-    let free = |widths: &[u16]| (room + GAP).checked_sub(total(widths));
     let mut widths = Vec::new();
-    while let Some((last, rank)) =
-        measured.iter().map(|(_, c)| c.rank).enumerate().max_by_key(|(_, rank)| *rank)
-    {
-        // A column is shown only if the more important ones are not cut.
-        let claim =
-            |[min, whole]: [u16; 2], own| if own < rank { whole.min(MAX_CLAIM).max(min) } else { min };
-        widths = measured.iter().map(|(widths, column)| claim(*widths, column.rank)).collect();
-        if free(&widths).is_some() || measured.len() == 1 {
+    while let Some(lowest) = shown.iter().map(|measured| measured.column.priority).min() {
+        widths = shown.iter().map(|measured| measured.claim(lowest)).collect();
+        if free_width(&widths, room).is_some() || shown.len() == 1 {
             break;
         }
-        measured.remove(last);
+        let last = shown.iter().rposition(|measured| measured.column.priority == lowest);
+        shown.remove(last.unwrap_or_default());
     }
-    for is_growing in [false, true] {
-        let wanted = measured.iter().map(|([_, whole], column)| if is_growing { column.max } else { *whole });
-        let needs: Vec<_> =
-            wanted.zip(&widths).map(|(wanted, width)| wanted.saturating_sub(*width)).collect();
-        let shares = share_by_need(free(&widths).unwrap_or(0), &needs);
-        widths = widths.iter().zip(shares).map(|(width, more)| (width + more).min(room)).collect();
+    // The free room goes to cut columns first, and then to growing ones.
+    widen(&mut widths, shown.iter().map(|measured| measured.whole), room);
+    widen(&mut widths, shown.iter().map(|measured| measured.column.max), room);
+    shown.into_iter().map(|measured| measured.column).zip(widths).collect()
+}
+
+/// Returns `None` if the columns and the gaps between them do not fit into `room`.
+fn free_width(widths: &[u16], room: u16) -> Option<u16> {
+    let total = widths.iter().fold(0, |sum: u16, width| sum.saturating_add(*width).saturating_add(GAP));
+    (room + GAP).checked_sub(total)
+}
+
+/// Shares the free room between the columns that are narrower than `wanted`.
+fn widen(widths: &mut [u16], wanted: impl Iterator<Item = u16>, room: u16) {
+    let needs: Vec<_> = wanted.zip(&*widths).map(|(wanted, width)| wanted.saturating_sub(*width)).collect();
+    let shares = share_by_need(free_width(widths, room).unwrap_or(0), &needs);
+    for (width, more) in widths.iter_mut().zip(shares) {
+        *width = (*width + more).min(room);
     }
-    measured.into_iter().map(|(_, column)| column).zip(widths).collect()
 }
 
 pub struct TablePane<'a, R> {
@@ -177,8 +211,16 @@ impl<'a, R> TablePane<'a, R> {
     pub fn new(title: StyledLine, columns: Vec<Column<'a, R>>, rows: &'a [R]) -> Self {
         let list =
             ShownRows { rows: rows.iter().collect(), position: 0, has_selection: false, total: rows.len() };
-        let [note, if_empty] = [spans![""], spans![""]];
-        Self { title, note, columns, list, if_empty, footnotes: Vec::new(), is_old: |_, _| false, key: None }
+        Self {
+            title,
+            note: spans![""],
+            columns,
+            list,
+            if_empty: spans![""],
+            footnotes: Vec::new(),
+            is_old: |_, _| false,
+            key: None,
+        }
     }
 
     /// Creates a table that the user can scroll and click.
@@ -250,7 +292,7 @@ impl<'a, R> TablePane<'a, R> {
             .highlight_symbol(key(CURSOR))
             .highlight_spacing(HighlightSpacing::Always)
             .row_highlight_style(SELECTED);
-        let selected = self.list.has_selection.then(|| self.list.position - visible.start);
+        let selected = if self.list.has_selection { Some(self.list.position - visible.start) } else { None };
         // The cursor stands in the padding of the pane.
         let padded = Rect { x: inner.x - 1, width: inner.width + 2, height, ..inner };
         StatefulWidget::render(table, padded, surface.buffer, &mut TableState::new().with_selected(selected));
@@ -272,10 +314,14 @@ impl<'a, R> TablePane<'a, R> {
 
 /// Returns a text such as `2 to 5 of 9`, or `None` if all rows are visible.
 fn describe_hidden<R>(visible: &Range<usize>, list: &ShownRows<'_, R>) -> Option<String> {
-    let (matching, all) = (list.rows.len(), list.total);
-    if visible.len() == matching {
-        return (matching < all).then(|| format!("{matching} of {all}"));
+    let matching = list.rows.len();
+    let is_filtered = matching < list.total;
+    if visible.len() != matching {
+        let hidden = if is_filtered { format!(", {} hidden", list.total - matching) } else { String::new() };
+        return Some(format!("{} to {} of {matching}{hidden}", visible.start + 1, visible.end));
     }
-    let hidden = if matching < all { format!(", {} hidden", all - matching) } else { String::new() };
-    Some(format!("{} to {} of {matching}{hidden}", visible.start + 1, visible.end))
+    if is_filtered {
+        return Some(format!("{matching} of {}", list.total));
+    }
+    None
 }

@@ -102,10 +102,13 @@ fn own_operation(shown: &Observation, now: Timestamp) -> Option<Maintenance> {
     let until = operation.end.as_ref().map_or(now, |(_, at)| *at);
     // An operation can start and finish between two polls.
     let is_recent = until >= shown.view.at || time_between(until, now) <= CATCH_UP_TIME;
+    if !is_recent {
+        return None;
+    }
     let mut actions = operation.steps.iter().map(|(step, _)| &step.action);
     let loads_all_members = operation.defragmented_member().is_none()
         && actions.any(|action| action.blocks_clients() && !action.is_rolling());
-    is_recent.then(|| Maintenance { since: operation.started_at(), until, loads_all_members })
+    Some(Maintenance { since: operation.started_at(), until, loads_all_members })
 }
 
 fn other_operation(shown: &Observation, view: &ClusterView) -> Option<Maintenance> {

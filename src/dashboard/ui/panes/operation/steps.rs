@@ -12,7 +12,7 @@ use crate::dashboard::ui::text::lines::{
 };
 use crate::dashboard::ui::text::names::{name_of, render_stored};
 use crate::dashboard::ui::text::values::value;
-use crate::dashboard::ui::widgets::table::{Column, TablePane};
+use crate::dashboard::ui::widgets::table::{Column, Priority, TablePane};
 use crate::model::cluster::upgrade::release_of;
 use crate::model::units::{age, latency, short_duration, thousands};
 use crate::model::{MemberView, Severity};
@@ -35,27 +35,30 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface, operation: &Operat
         }
         (m, _) => m.and_then(|m| m.id).map_or_else(|| spans!["all"], |id| name_of(state, id)),
     };
-    let mut columns = vec![Column::left("STEP", 0, describe), Column::left("MEMBER", 0, name).cut_middle(6)];
+    let mut columns = vec![
+        Column::left("STEP", Priority::Essential, describe),
+        Column::left("MEMBER", Priority::Essential, name).cut_middle(6),
+    ];
     if steps.iter().any(|step| step.action.member_change().is_some()) {
         columns.extend([
-            Column::left("ROLE", 2, |step| value(member(step).and_then(|m| m.role.label()))),
-            Column::left("STATE", 1, |step| value(member(step).map(|m| m.state.label()))),
-            Column::left("VERSION", 3, |step| value(member(step).and_then(release_of))),
+            Column::left("ROLE", Priority::High, |step| value(member(step).and_then(|m| m.role.label()))),
+            Column::left("STATE", Priority::VeryHigh, |step| value(member(step).map(|m| m.state.label()))),
+            Column::left("VERSION", Priority::Medium, |step| value(member(step).and_then(release_of))),
         ]);
     } else {
         let after = |step: &StepProgress| {
             value(step.after.map(|size| format!("{}{size}", if step.is_ended() { "" } else { "~" })))
         };
         columns.extend([
-            Column::right("BEFORE", 1, |step: &StepProgress| value(step.before)),
-            Column::right("AFTER", 1, after),
-            Column::right("STALL", 1, stall),
-            Column::right("LATENCY OF THE OTHERS", 5, |step: &StepProgress| {
+            Column::right("BEFORE", Priority::VeryHigh, |step: &StepProgress| value(step.before)),
+            Column::right("AFTER", Priority::VeryHigh, after),
+            Column::right("STALL", Priority::VeryHigh, stall),
+            Column::right("LATENCY OF THE OTHERS", Priority::VeryLow, |step: &StepProgress| {
                 value(step.slowest_other.map(latency))
             }),
         ]);
     }
-    columns.push(Column::right("LAG", 4, |step| {
+    columns.push(Column::right("LAG", Priority::Low, |step| {
         lag(member(step).filter(|m| m.state.is_responding()).and_then(|m| m.lag))
     }));
     let mut table = TablePane::new(bold("Steps"), columns, &steps);

@@ -56,13 +56,14 @@ pub fn draw_other(state: &State, area: Rect, surface: &mut Surface, other: &Othe
         let since = other.since.map(|at| state.format_time(at, "since %H:%M:%S, "));
         return surface.lines(area, [first, spans![since, format!("by {}", other.by)]]);
     };
-    let has_sizes = other.announcement.defragmentations.iter().any(|step| step.before.is_some());
+    let mut details = vec![spans![format!("runs in another etcdtop, by {}", other.by)]];
+    if other.announcement.defragmentations.iter().any(|step| step.before.is_some()) {
+        details.push(reclaimed(&progress).into());
+    }
     let is_between_steps = !progress.steps.iter().any(|s| matches!(s.state, StepState::Running(_)));
-    let details = [
-        Some(format!("runs in another etcdtop, by {}", other.by).into()),
-        has_sizes.then(|| reclaimed(&progress).into()),
-        step.filter(|_| is_between_steps),
-    ];
+    if is_between_steps {
+        details.extend(step);
+    }
     draw_progress(area, surface, title, &progress, join_fitting(details, "; ", area.width));
 }
 
@@ -87,7 +88,10 @@ fn draw_progress(
 /// Returns the progress or the result of another tool.
 pub fn watched_lines(state: &State, run: &WatchedRun) -> [StyledLine; 2] {
     let progress = OperationProgress::of_watched(&state.shown, run);
-    let client = run.client().map_or_else(|| "another client".into(), |client| client.to_string());
+    let client = match run.client() {
+        Some(address) => address.to_string(),
+        None => "another client".into(),
+    };
     let done = progress.defragmentations().filter(|step| step.is_done()).count();
     let members = format!("{done} of {} done", state.shown.view.voter_count().max(done));
     let time = short_duration(progress.elapsed);
@@ -100,9 +104,12 @@ pub fn watched_lines(state: &State, run: &WatchedRun) -> [StyledLine; 2] {
         let style = if done == progress.steps.len() { OK } else { WARNING };
         spans![styled(format!("{members} in {time}"), style), "   ", close_key(state)]
     };
+    let first = spans![bold(format!("Defragmentation by {client}")), "  ", position];
+    if done == 0 {
+        return [first, StyledLine::default()];
+    }
     let longest = longest_stall(state, &progress).map(|text| render_stored(state, text));
-    let result = (done > 0).then(|| spans![format!("{} reclaimed, ", progress.reclaimed()), longest]);
-    [spans![bold(format!("Defragmentation by {client}")), "  ", position], spans![result]]
+    [first, spans![format!("{} reclaimed, ", progress.reclaimed()), longest]]
 }
 
 fn close_key(state: &State) -> StyledLine {
@@ -131,8 +138,10 @@ fn short_title(state: &State, operation: &Operation) -> StyledLine {
 
 /// Returns a text such as `after m2`. A defragmentation is named by its member alone.
 pub fn stop_point(operation: &Operation) -> Sentence {
-    operation
-        .safe_point_with(|step| step.defragmented_name().map_or_else(|| step.title.clone(), Sentence::from))
+    operation.safe_point_with(|step| match step.defragmented_name() {
+        Some(member) => member.into(),
+        None => step.title.clone(),
+    })
 }
 
 /// A rolling defragmentation counts its members, and any other operation its steps.
@@ -143,13 +152,16 @@ fn position(progress: &OperationProgress) -> Vec<String> {
     let all = counted.clone().count();
     let ended = counted.filter(|s| s.is_ended()).count();
     let is_saving = progress.steps.iter().any(|s| s.action.kind() == StepKind::Snapshot && !s.is_ended());
-    let number = if is_rolling && is_saving {
-        Some("snapshot first".into())
-    } else {
-        (all > 1).then(|| format!("{} of {all}", (ended + 1).min(all)))
-    };
-    let left = progress.left().map(|left| format!("about {} left", age(round_up(left))));
-    number.into_iter().chain(left).collect()
+    let mut texts = Vec::new();
+    if is_rolling && is_saving {
+        texts.push("snapshot first".into());
+    } else if all > 1 {
+        texts.push(format!("{} of {all}", (ended + 1).min(all)));
+    }
+    if let Some(left) = progress.left() {
+        texts.push(format!("about {} left", age(round_up(left))));
+    }
+    texts
 }
 
 fn round_up(left: Duration) -> Duration {
@@ -163,32 +175,40 @@ fn detail(state: &State, operation: &Operation, progress: &OperationProgress) ->
     }
     let current =
         operation.steps.iter().find(|(_, s)| matches!(s, StepState::Running(_) | StepState::Settling(..)));
-    match (current, &operation.waiting) {
-        (Some((step, StepState::Running(_))), None) if !step.action.is_rolling() => {
-            let since = operation.current().map_or(Duration::ZERO, |(_, _, at)| state.shown.time_since(at));
-            let known = if operation.progress == Progress::Unknown {
-                age(since)
-            } else {
-                operation.progress.to_string()
-            };
-            sentence!("{}: {known}", &step.title)
-        }
-        _ if !instructions::pending(state).is_empty() => {
-            sentence!(
-                "start the new member now: {} shows how",
-                Part::Key(state.keymap.first(ActionId::Explain))
-            )
-        }
-        (_, Some(reason)) => sentence!("waiting: {}", reason),
-        _ => reclaimed(progress).into(),
+    if let Some((step, StepState::Running(_))) = current
+        && operation.waiting.is_none()
+        && !step.action.is_rolling()
+    {
+        return sentence!("{}: {}", &step.title, step_progress(state, operation));
     }
+    if !instructions::pending(state).is_empty() {
+        return sentence!("start the new member now: {} shows how", key_of(state, ActionId::Explain));
+    }
+    match &operation.waiting {
+        Some(reason) => sentence!("waiting: {}", reason),
+        None => reclaimed(progress).into(),
+    }
+}
+
+/// Returns the progress that the running step reports, or else its time so far.
+fn step_progress(state: &State, operation: &Operation) -> String {
+    if operation.progress != Progress::Unknown {
+        return operation.progress.to_string();
+    }
+    age(operation.current().map_or(Duration::ZERO, |(_, _, at)| state.shown.time_since(at)))
+}
+
+fn key_of(state: &State, id: ActionId) -> Part {
+    Part::Key(state.keymap.first(id))
 }
 
 /// Returns a text such as `347 MiB of 1.03 GiB reclaimed`. It is empty without a defragmentation.
 fn reclaimed(progress: &OperationProgress) -> String {
+    if progress.defragmentations().next().is_none() {
+        return String::new();
+    }
     let reclaimed = progress.reclaimed();
     match progress.reclaimable() {
-        _ if progress.defragmentations().next().is_none() => String::new(),
         Some(all) => format!("{reclaimed} of {all} reclaimed"),
         None => format!("{reclaimed} reclaimed"),
     }
@@ -215,13 +235,7 @@ fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<S
         parts.push(sentence!("{} reclaimed", progress.reclaimed().to_string()));
     }
     if progress.steps.iter().any(|s| s.is_done() && matches!(s.action, StepAction::Delete { .. })) {
-        let key = |id| Part::Key(state.keymap.first(id));
-        parts.push(if state.shown.view.has_no_space() {
-            sentence!("to free the space: {} recover", key(ActionId::Recover))
-        } else {
-            let [compact, defragment] = [ActionId::Compact, ActionId::RollingDefrag].map(key);
-            sentence!("to free the space: {} compact (keep 0), {} defragment", compact, defragment)
-        });
+        parts.push(how_to_free_space(state));
     }
     // After a recovery this matters more than the notes, which the log has.
     if let Some(cause) = operation.nospace_cause() {
@@ -230,20 +244,36 @@ fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<S
         return parts;
     }
     parts.extend(operation.result_notes().map(Sentence::from));
+    parts.extend(saved_snapshot(operation));
+    parts.extend(longest_stall(state, &progress));
+    parts
+}
+
+fn how_to_free_space(state: &State) -> Sentence {
+    if state.shown.view.has_no_space() {
+        return sentence!("to free the space: {} recover", key_of(state, ActionId::Recover));
+    }
+    sentence!(
+        "to free the space: {} compact (keep 0), {} defragment",
+        key_of(state, ActionId::Compact),
+        key_of(state, ActionId::RollingDefrag)
+    )
+}
+
+/// Returns the name and the directory of the file that the first step has saved.
+fn saved_snapshot(operation: &Operation) -> Vec<Sentence> {
     // Other plans need the rows, and have the file in their log.
     if matches!(operation.plan.request, PlanRequest::Snapshot { .. } | PlanRequest::Compact(_))
         && let Some((_, StepState::Ended(_, stats))) = operation.steps.first()
-        && let Some((name, directory)) =
-            stats.file.as_deref().and_then(|file| file.file_name().zip(file.parent()))
+        && let Some(file) = stats.file.as_deref()
+        && let Some(name) = file.file_name()
+        && let Some(directory) = file.parent()
     {
-        let texts = [
-            format!("snapshot saved and verified: {}", name.display()),
-            format!("in {}", directory.join("").display()),
-        ];
-        parts.extend(texts.map(|text| Sentence::from(&*printable(&text))));
+        let saved = format!("snapshot saved and verified: {}", name.display());
+        let place = format!("in {}", directory.join("").display());
+        return vec![Sentence::from(&*printable(&saved)), Sentence::from(&*printable(&place))];
     }
-    parts.extend(longest_stall(state, &progress));
-    parts
+    Vec::new()
 }
 
 fn longest_stall(state: &State, progress: &OperationProgress) -> Option<Sentence> {

@@ -11,7 +11,7 @@ use crate::dashboard::ui::surface::{Surface, text_columns, title};
 use crate::dashboard::ui::text::lines::{StyledLine, marked, muted, spans, styled, wrap};
 use crate::dashboard::ui::text::names::{member_style, name};
 use crate::dashboard::ui::widgets::bar::two_part_bar;
-use crate::dashboard::ui::widgets::table::{Column, TablePane};
+use crate::dashboard::ui::widgets::table::{Column, Priority, TablePane};
 use crate::diagnose::readings::resources::problems_of;
 use crate::model::host::DataDisk;
 use crate::model::host::usage::{Consumer, ConsumerName, HostUsage, Resource};
@@ -103,25 +103,25 @@ fn choose_rows<'a>(
 
 fn columns<'a, 'r: 'a>(resource: Resource, rows: &[ConsumerRow<'r>]) -> Vec<Column<'a, ConsumerRow<'r>>> {
     let most = rows.iter().filter_map(|row| row.consumer.amount(resource)).fold(f64::EPSILON, f64::max);
-    let number = |title: &'static str, rank, cell: fn(&Consumer) -> Option<String>| {
-        Column::right(title, rank, move |row: &ConsumerRow| cell(row.consumer)).at_least(VALUE_WIDTH)
+    let number = |title: &'static str, priority, cell: fn(&Consumer) -> Option<String>| {
+        Column::right(title, priority, move |row: &ConsumerRow| cell(row.consumer)).at_least(VALUE_WIDTH)
     };
     let numbers = match resource {
         Resource::Disk | Resource::Space => [
-            number("WRITES", 0, |c| Some(rate(c.disk?.writes))),
-            number("READS", 0, |c| Some(rate(c.disk?.reads))),
+            number("WRITES", Priority::Essential, |c| Some(rate(c.disk?.writes))),
+            number("READS", Priority::Essential, |c| Some(rate(c.disk?.reads))),
         ],
         Resource::Cpu => [
-            number("CORES", 0, |c| Some(format!("{:.2}", c.cores?))),
-            number("LIMIT", 0, |c| Some(format!("{:.2}", c.cpu_limit?))),
+            number("CORES", Priority::Essential, |c| Some(format!("{:.2}", c.cores?))),
+            number("LIMIT", Priority::Essential, |c| Some(format!("{:.2}", c.cpu_limit?))),
         ],
         Resource::Memory => [
-            number("USED", 0, |c| Some(c.memory.to_string())),
-            number("LIMIT", 0, |c| Some(c.memory_limit?.to_string())),
+            number("USED", Priority::Essential, |c| Some(c.memory.to_string())),
+            number("LIMIT", Priority::Essential, |c| Some(c.memory_limit?.to_string())),
         ],
     };
-    let label = Column::left("CONSUMER", 1, |row: &ConsumerRow| row.label.clone());
-    let bar = Column::sized("", 1, 6..=14, move |row: &ConsumerRow, width| {
+    let label = Column::left("CONSUMER", Priority::VeryHigh, |row: &ConsumerRow| row.label.clone());
+    let bar = Column::sized("", Priority::VeryHigh, 6..=14, move |row: &ConsumerRow, width| {
         two_part_bar([row.consumer.amount(resource).unwrap_or(0.0) / most; 2], width, row.style)
     });
     [label.cut_middle(*NAME_WIDTHS.start()).at_least(*NAME_WIDTHS.end()), bar]

@@ -9,7 +9,7 @@ use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::style::{NEUTRAL, UNKNOWN, WARNING};
 use crate::dashboard::ui::surface::{Surface, text_columns, title};
 use crate::dashboard::ui::text::keys::hint;
-use crate::dashboard::ui::text::lines::{StyledLine, align, bold, join, muted, spans, styled, to_u16};
+use crate::dashboard::ui::text::lines::{StyledLine, align, bold, join, muted, styled, to_u16};
 use crate::dashboard::ui::text::values::clock_time;
 use crate::dashboard::ui::widgets::bar::gauge;
 use crate::model::keys::leases::{LeaseList, LeaseView};
@@ -24,12 +24,12 @@ pub fn rows(state: &State) -> u16 {
     to_u16(state.shown.leases.iter().flatten().map(|list| list.first.len()).sum())
 }
 
-/// Returns the key for [`draw_page`], if there are leases.
-pub fn offer_page(state: &State, surface: &mut Surface, effect: &str) -> Option<StyledLine> {
-    (rows(state) > 0).then(|| {
-        surface.layout.max_scroll = 1;
-        hint(state.keymap.first(ActionId::PageDown), effect)
-    })
+/// Returns the key for [`draw_page`], if there are pages.
+pub fn page_hint(state: &State, effect: &str) -> Option<StyledLine> {
+    if !state.has_lease_pages() {
+        return None;
+    }
+    Some(hint(state.keymap.first(ActionId::PageDown), effect))
 }
 
 pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
@@ -40,7 +40,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
         None if state.mode.is_current_time() => (bold("Leases"), vec![muted("not read yet")]),
         None => (bold("Leases"), vec![muted("only read while the display is live")]),
     };
-    let more = (fitting > 0 && rows(state) > fitting).then(|| offer_page(state, surface, "more")).flatten();
+    let more = if fitting > 0 && rows(state) > fitting { page_hint(state, "more") } else { None };
     let inner = surface.pane(area, name, more);
     surface.lines(inner, lines);
 }
@@ -53,12 +53,11 @@ pub fn draw_page(state: &State, area: Rect, surface: &mut Surface) {
     surface.layout.max_scroll = pages;
     let skipped = state.scroll.min(pages).saturating_sub(1) * per_page;
     let (name, lines) = list_lines(state, list, skipped, per_page, text_columns(area));
-    let more = (state.scroll < pages).then(|| hint(state.keymap.first(ActionId::PageDown), "more"));
-    let inner = surface.pane(
-        area,
-        name,
-        join([Some(hint(state.keymap.first(ActionId::PageUp), "back")), more], "  "),
-    );
+    let mut keys = vec![hint(state.keymap.first(ActionId::PageUp), "back")];
+    if state.scroll < pages {
+        keys.push(hint(state.keymap.first(ActionId::PageDown), "more"));
+    }
+    let inner = surface.pane(area, name, join(keys, "  "));
     surface.lines(inner, lines);
 }
 
@@ -71,19 +70,20 @@ pub fn list_lines(
     columns: u16,
 ) -> (StyledLine, Vec<StyledLine>) {
     let shown = to_u16(list.first.len()).saturating_sub(skipped).min(rows);
-    let note = match list.count {
+    let mut note = match list.count {
         0 => return (bold("Leases"), vec![muted("There is no lease, so no key expires by itself.")]),
         count if skipped > 0 => format!("{} to {} of {}", skipped + 1, skipped + shown, thousands(count)),
         count if count > shown.into() => format!("{shown} of {}, the next to expire", thousands(count)),
         _ => "time left, and the keys that expire with it".into(),
     };
-    let is_old = state.shown.time_since(list.at) > MAX_LEASE_LIST_AGE;
-    let note = spans![note, is_old.then(|| state.format_time(list.at, ", as of %H:%M:%S"))];
+    if state.shown.time_since(list.at) > MAX_LEASE_LIST_AGE {
+        note.push_str(&state.format_time(list.at, ", as of %H:%M:%S"));
+    }
     // The time left is at most a little longer than the TTL, so the columns stay in place.
     let digits = list.first.iter().map(|lease| format_time(lease.ttl).len()).max().unwrap_or_default();
     let leases = list.first.iter().skip(skipped.into()).take(shown.into()).map(|lease| {
         let left = share(lease.remaining.unwrap_or(0), lease.ttl.max(1));
-        let time = lease.remaining.map_or_else(|| UNKNOWN.into(), format_time);
+        let time = lease.remaining.map_or(UNKNOWN.into(), format_time);
         [
             muted(format!("{:016x}", lease.lease)),
             gauge(left, columns / 5, if left < 0.5 { WARNING } else { NEUTRAL }),

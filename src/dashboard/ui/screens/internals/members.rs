@@ -15,7 +15,7 @@ use crate::dashboard::ui::text::lines::{
 use crate::dashboard::ui::text::names::{MAX_NAME_WIDTH, member_style, name};
 use crate::dashboard::ui::text::values::{per_second, value};
 use crate::dashboard::ui::widgets::bar::{self, THICK, THIN, legend, repeat};
-use crate::dashboard::ui::widgets::table::{Column, TablePane};
+use crate::dashboard::ui::widgets::table::{Column, Priority, TablePane};
 use crate::diagnose::Unit;
 use crate::diagnose::history::forecast::forecast;
 use crate::diagnose::history::pages::{self, PageChange, PageEvent};
@@ -97,11 +97,11 @@ pub fn log_table(state: &State) -> TablePane<'_, MemberView> {
     let [first, last] = [1, range.entries].map(|n| thousands(range.first.saturating_add(n)));
     let columns = vec![
         name_with_role(state),
-        Column::sized("", 0, 12..=12, bar).grow_to(u16::MAX),
-        Column::right("COMMITTED", 3, index(|s| s.raft_index)),
-        Column::right("APPLIED", 2, index(|s| s.raft_applied_index)),
-        Column::right("ENTRIES/S", 1, |m| value(entry_rate(state, m).map(per_second))),
-        Column::right("LAG", 0, lag),
+        Column::sized("", Priority::Essential, 12..=12, bar).grow_to(u16::MAX),
+        Column::right("COMMITTED", Priority::Medium, index(|s| s.raft_index)),
+        Column::right("APPLIED", Priority::High, index(|s| s.raft_applied_index)),
+        Column::right("ENTRIES/S", Priority::VeryHigh, |m| value(entry_rate(state, m).map(per_second))),
+        Column::right("LAG", Priority::Essential, lag),
     ];
     let mut table = table(state, title("Raft log", format!("{first} to {last}")), columns);
     table.note = format!("{}  · missing", legend("applied", "committed")).into();
@@ -115,8 +115,8 @@ pub fn pages_table(state: &State, area: Rect) -> TablePane<'_, MemberView> {
     let columns = vec![
         name_column,
         bar_column(state, 10),
-        Column::right("", 0, describe_sizes),
-        Column::sized("", 0, 0..=50, |m, columns| describe_last_event(state, m, columns)),
+        Column::right("", Priority::Essential, describe_sizes),
+        Column::sized("", Priority::Essential, 0..=50, |m, columns| describe_last_event(state, m, columns)),
     ];
     let mut table = table(state, bold("Pages"), columns);
     table.note = size_legend().into();

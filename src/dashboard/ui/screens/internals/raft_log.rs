@@ -7,7 +7,7 @@ mod summary;
 use ratatui::layout::Rect;
 
 use crate::dashboard::state::State;
-use crate::dashboard::ui::style::{CURSOR, ELLIPSIS, LEADER, MUTED, Mark, PLAIN, UNKNOWN, WARNING};
+use crate::dashboard::ui::style::{CURSOR, ELLIPSIS, LEADER, Mark, UNKNOWN, WARNING};
 use crate::dashboard::ui::surface::Surface;
 use crate::dashboard::ui::text::keys::key;
 use crate::dashboard::ui::text::lines::{
@@ -24,6 +24,7 @@ const INDEX_WIDTH: u16 = 8;
 const MIN_WIDE_COLUMN: u16 = 22;
 const MAX_WIDE_COLUMN: u16 = 64;
 const NARROW_COLUMN: u16 = 6;
+const OVERWRITTEN: &str = "was: ";
 
 /// One line on the screen. An index has several if its entries differ or were overwritten.
 struct RaftLogLine<'a> {
@@ -58,8 +59,10 @@ pub fn draw(
         }
         lines.extend(row_lines(row, column));
     }
-    let usual = || muted("Each entry has an index, a term and a request.");
-    lines.push(summary::describe_difference(logs).map_or_else(usual, |text| styled(text, WARNING)));
+    lines.push(match summary::describe_difference(logs) {
+        Some(difference) => styled(difference, WARNING),
+        None => muted("Each entry has an index, a term and a request."),
+    });
     surface.lines(inner, lines);
 }
 
@@ -139,33 +142,50 @@ fn lines_of(row: &RaftLogRow, column: u16) -> Vec<RaftLogLine<'_>> {
 }
 
 fn row_lines(row: &RaftLogRow, column: u16) -> Vec<StyledLine> {
-    let is_narrow = column == NARROW_COLUMN;
-    let request = |entry: &RaftEntry| entry.request.as_ref().map_or(ELLIPSIS.into(), ToString::to_string);
-    let mut index = thousands(row.index.0);
     let mut lines = Vec::new();
-    for RaftLogLine { is_overwritten, entries } in lines_of(row, column) {
-        let was = is_overwritten.then(|| styled("was: ", WARNING));
-        let cells = row.cells.iter().enumerate().map(|(i, cell)| {
-            let Some(entry) = entries.get(i).copied().flatten() else {
-                return muted((cell.is_in_snapshot && lines.is_empty()).then_some(if is_narrow {
-                    "snap"
-                } else {
-                    "in a snapshot"
-                }));
-            };
-            let (mark, style) = match (is_overwritten, cell.is_committed) {
-                (true, _) => (if is_narrow { spans!["  "] } else { spans![was.clone()] }, MUTED),
-                (_, true) => (marked(Mark::Done, ""), PLAIN),
-                (_, false) => (spans!["○ "], WARNING),
-            };
-            let term =
-                if is_overwritten { format!("{} ", entry.term.0) } else { format!("{:<2} ", entry.term.0) };
-            styled(spans![mark, term, (!is_narrow).then(|| request(entry))], style)
-        });
-        let known = entries.iter().flatten().max_by_key(|entry| entry.request.is_some());
-        let end = known.filter(|_| is_narrow).map(|entry| spans![was.clone(), request(entry)]);
-        let line = table_line(&std::mem::take(&mut index), cells.collect::<Vec<_>>(), column, spans![end]);
-        lines.push(line);
+    for line in lines_of(row, column) {
+        let is_first = lines.is_empty();
+        let mut cells = Vec::new();
+        for (i, cell) in row.cells.iter().enumerate() {
+            cells.push(match line.entries.get(i).copied().flatten() {
+                Some(entry) if line.is_overwritten => overwritten_cell(entry, column),
+                Some(entry) if cell.is_committed => spans![marked(Mark::Done, ""), entry_text(entry, column)],
+                Some(entry) => styled(spans!["○ ", entry_text(entry, column)], WARNING),
+                None if cell.is_in_snapshot && is_first => {
+                    muted(if column == NARROW_COLUMN { "snap" } else { "in a snapshot" })
+                }
+                None => StyledLine::default(),
+            });
+        }
+        let index = if is_first { thousands(row.index.0) } else { String::new() };
+        let end = if column == NARROW_COLUMN { shared_request(&line) } else { StyledLine::default() };
+        lines.push(table_line(&index, cells, column, end));
     }
     lines
+}
+
+fn entry_text(entry: &RaftEntry, column: u16) -> StyledLine {
+    let term = format!("{:<2} ", entry.term.0);
+    if column == NARROW_COLUMN { spans![term] } else { spans![term, request(entry)] }
+}
+
+fn overwritten_cell(entry: &RaftEntry, column: u16) -> StyledLine {
+    let term = format!("{} ", entry.term.0);
+    if column == NARROW_COLUMN {
+        return muted(spans!["  ", term]);
+    }
+    muted(spans![styled(OVERWRITTEN, WARNING), term, request(entry)])
+}
+
+/// With narrow columns, all entries of a line are the same, and their request stands at its end.
+fn shared_request(line: &RaftLogLine<'_>) -> StyledLine {
+    let Some(entry) = line.entries.iter().flatten().max_by_key(|entry| entry.request.is_some()) else {
+        return StyledLine::default();
+    };
+    let prefix = if line.is_overwritten { OVERWRITTEN } else { "" };
+    spans![styled(prefix, WARNING), request(entry)]
+}
+
+fn request(entry: &RaftEntry) -> String {
+    entry.request.as_ref().map_or(ELLIPSIS.into(), ToString::to_string)
 }

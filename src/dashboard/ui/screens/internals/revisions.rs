@@ -66,11 +66,16 @@ fn numbers(state: &State, line: RevisionRange, columns: u16) -> StyledLine {
 fn zones(line: RevisionRange, columns: u16) -> StyledLine {
     let compact = cell_at(line.compact_position(), columns);
     let current = cell_at(CURRENT_POSITION, columns);
-    let cells = (0..=current).map(|x| match x {
-        _ if x == current => Span::styled("█", BOLD),
-        _ if x == compact && line.compacted_count() > 0 => Span::styled("│", PLAIN),
-        _ if x < compact => Span::styled("·", MUTED),
-        _ => Span::styled("━", NEUTRAL),
+    let cells = (0..=current).map(|x| {
+        if x == current {
+            Span::styled("█", BOLD)
+        } else if x == compact && line.compacted_count() > 0 {
+            Span::styled("│", PLAIN)
+        } else if x < compact {
+            Span::styled("·", MUTED)
+        } else {
+            Span::styled("━", NEUTRAL)
+        }
     });
     cells.collect()
 }
@@ -80,7 +85,8 @@ fn marks(state: &State, line: RevisionRange, columns: u16) -> StyledLine {
     let mut cells = vec![Span::raw(" "); usize::from(columns.max(2))];
     let column = |at| usize::from(cell_at(line.share(at), columns));
     if let Some(watcher) = state.shown.coach.as_ref().and_then(|c| c.watcher.as_ref()) {
-        let (x, style) = (column(Revision(watcher.next_revision)), if watcher.paused { WARNING } else { OK });
+        let x = column(Revision(watcher.next_revision));
+        let style = if watcher.paused { WARNING } else { OK };
         // The name stands on the side with space.
         let beside = if x + 1 < cells.len() { x + 1 } else { x - 1 };
         cells[x] = Span::styled(POINTER, style);
@@ -135,32 +141,36 @@ fn describe_consumer(w: &WatcherView, line: RevisionRange) -> String {
 
 fn zones_in_words(state: &State, line: RevisionRange) -> String {
     let readable = thousands(line.readable());
-    match line.compact_revision {
-        None => format!(
+    let Some(compact) = line.compact_revision else {
+        return format!(
             "No /metrics: the compact revision is unknown, so some of the {readable} revisions may be \
              compacted."
-        ),
-        Some(_) if line.current_revision.0 <= 1 => {
-            "Nothing was written yet: the first change gets revision 2.".into()
-        }
-        Some(_) if line.compacted_count() == 0 => {
-            format!("Nothing is compacted: all {readable} revisions can be read, and they use space.")
-        }
-        Some(_) if line.readable() == 1 => "Only the current revision can be read.".into(),
-        Some(compact) => {
-            let written =
-                written(state, compact).map_or_else(String::new, |w| format!(" The oldest is {w}."));
-            format!("{readable} revisions can still be read.{written}")
-        }
+        );
+    };
+    if line.current_revision.0 <= 1 {
+        return "Nothing was written yet: the first change gets revision 2.".into();
+    }
+    if line.compacted_count() == 0 {
+        return format!("Nothing is compacted: all {readable} revisions can be read, and they use space.");
+    }
+    if line.readable() == 1 {
+        return "Only the current revision can be read.".into();
+    }
+    match written(state, compact) {
+        Some(age) => format!("{readable} revisions can still be read. The oldest is {age}."),
+        None => format!("{readable} revisions can still be read."),
     }
 }
 
 /// Returns how long ago a revision was written, in steps that change rarely.
 fn written(state: &State, r: Revision) -> Option<String> {
-    let (old, exact) = state.shown.history().age_of(r)?;
-    if old < Duration::from_secs(60) {
-        // A revision from before the first poll may be much older.
-        return exact.then(|| "less than 1 min old".to_owned());
+    let (old, is_exact) = state.shown.history().age_of(r)?;
+    if old >= Duration::from_secs(60) {
+        return Some(format!("{}{} old", if is_exact { "" } else { "at least " }, age(old)));
     }
-    Some(format!("{}{} old", if exact { "" } else { "at least " }, age(old)))
+    // A revision from before the first poll may be much older.
+    if !is_exact {
+        return None;
+    }
+    Some("less than 1 min old".to_owned())
 }

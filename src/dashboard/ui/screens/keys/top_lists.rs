@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use crate::dashboard::state::State;
 use crate::dashboard::ui::text::lines::bold;
 use crate::dashboard::ui::widgets::bar::bar;
-use crate::dashboard::ui::widgets::table::{Column, TablePane};
+use crate::dashboard::ui::widgets::table::{Column, Priority, TablePane};
 use crate::model::keys::{KeyGroup, UNKNOWN_WRITER, WriteCounts, WriteReport, share};
 use crate::model::units::thousands;
 
@@ -31,11 +31,13 @@ impl TopList {
     pub fn table(&self) -> TablePane<'_, TopRow> {
         let most = self.rows.first().map_or(0, |(_, number, _)| *number);
         let columns = vec![
-            Column::left("", 0, |(name, ..): &TopRow| name.clone()).cut_middle(8).grow_to(40),
-            Column::sized("", 1, 6..=12, move |(_, number, _): &TopRow, width| {
+            Column::left("", Priority::Essential, |(name, ..): &TopRow| name.clone())
+                .cut_middle(8)
+                .grow_to(40),
+            Column::sized("", Priority::VeryHigh, 6..=12, move |(_, number, _): &TopRow, width| {
                 bar(share(*number, most), width)
             }),
-            Column::right("", 0, |(.., text): &TopRow| text.clone()),
+            Column::right("", Priority::Essential, |(.., text): &TopRow| text.clone()),
         ];
         let mut table = TablePane::new(bold(self.title), columns, &self.rows);
         table.title.push_span(format!("  {}", self.unit));

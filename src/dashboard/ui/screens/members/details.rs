@@ -5,7 +5,7 @@ use ratatui::layout::Constraint::Fill;
 use ratatui::layout::Rect;
 
 use crate::dashboard::state::{ActionId, State};
-use crate::dashboard::ui::style::{CRITICAL, MUTED, Mark, WARNING};
+use crate::dashboard::ui::style::{CRITICAL, MUTED, Mark, UNKNOWN, WARNING};
 use crate::dashboard::ui::surface::{Surface, text_columns, title};
 use crate::dashboard::ui::text::lines::{
     StyledLine, bold, fields, hang, marked, muted, sections, spans, styled,
@@ -33,7 +33,8 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
         ("STATE".into(), fields(health(state, m), text_columns(left))),
         ("IDENTITY".into(), fields(identity(state, m), text_columns(left))),
     ];
-    let [service, process] = [service, process].map(|part| part(state, m, text_columns(right)));
+    let service = service(state, m, text_columns(right));
+    let process = process(state, m, text_columns(right));
     let inner = surface.pane(left, title("Member", name(state, m, 30)), "");
     if left == right {
         // The host has the reason why its member is down.
@@ -101,7 +102,8 @@ fn health(state: &State, m: &MemberView) -> Vec<Field> {
     // The state may be older than the part of the past that was read.
     let is_older = state.shown.view.is_from_prometheus && Some(m.since) <= state.shown.history().started_at();
     let has_start = !is_unstarted && !is_older && label == m.state.label();
-    let since = has_start.then(|| format!(" for {}", age(state.shown.time_since(m.since))));
+    let since =
+        if has_start { format!(" for {}", age(state.shown.time_since(m.since))) } else { String::new() };
     let mut fields = vec![("state", marked(mark, spans![label, since]))];
     // An operation on the member explains its state better.
     let reason = running_step(state, m).or_else(|| m.detail.as_ref().map(|detail| detail.to_string().into()));
@@ -142,7 +144,10 @@ fn role(state: &State, m: &MemberView) -> StyledLine {
     let role = value(m.role.label());
     // The leader and the term that a dead member reported last are out of date.
     let is_current = m.state.is_responding() && !state.shown.view.is_from_prometheus;
-    let Some(status) = m.status.as_ref().filter(|_| is_current) else { return role };
+    if !is_current {
+        return role;
+    }
+    let Some(status) = &m.status else { return role };
     let leader = match (m.role, status.leader) {
         (Role::Leader, _) => None,
         (_, Some(id)) => Some(spans![" of ", name_of(state, id)]),
@@ -155,7 +160,10 @@ fn identity(state: &State, m: &MemberView) -> Vec<Field> {
     let status = m.status.as_ref();
     let storage =
         status.and_then(|s| s.storage_version.as_ref()).map(|version| format!(", storage {version}"));
-    let mut fields = Vec::from_iter(m.short_name.as_ref().map(|_| ("name", m.full_label().into())));
+    let mut fields = Vec::new();
+    if m.short_name.is_some() {
+        fields.push(("name", m.full_label().into()));
+    }
     fields.extend([
         ("id", value(m.id)),
         ("endpoint", value(m.endpoint.as_ref())),
@@ -165,21 +173,31 @@ fn identity(state: &State, m: &MemberView) -> Vec<Field> {
         ("certificate", certificate(state, m).unwrap_or_else(|| value(None::<&str>))),
     ]);
     fields.extend(list(&m.other_endpoints).map(|others| ("also at", others.into())));
-    let no_alarms = value(status.filter(|_| !state.shown.view.is_from_prometheus).map(|_| "none"));
-    fields.push((
-        "alarms",
-        list(&m.alarms).map_or(mute_if_old(m, no_alarms), |alarms| styled(alarms, CRITICAL)),
-    ));
+    fields.push(("alarms", alarms(state, m)));
     fields
 }
 
+fn alarms(state: &State, m: &MemberView) -> StyledLine {
+    if let Some(alarms) = list(&m.alarms) {
+        return styled(alarms, CRITICAL);
+    }
+    if m.status.is_none() || state.shown.view.is_from_prometheus {
+        return muted(UNKNOWN);
+    }
+    mute_if_old(m, spans!["none"])
+}
+
 fn certificate(state: &State, m: &MemberView) -> Option<StyledLine> {
-    let (certificate, now) = (m.certificate.as_ref()?, state.shown.display_time);
-    let text = match certificate.not_after.duration_since(now) {
-        left if left.is_negative() => format!("expired {} ago", age(left.unsigned_abs())),
+    let certificate = m.certificate.as_ref()?;
+    let now = state.shown.display_time;
+    let left = certificate.not_after.duration_since(now);
+    let text = if left.is_negative() {
+        format!("expired {} ago", age(left.unsigned_abs()))
+    } else if m.state == MemberState::Tls {
         // The last good handshake may have had another certificate.
-        _ if m.state == MemberState::Tls => return None,
-        left => format!("valid for {}", age(left.unsigned_abs())),
+        return None;
+    } else {
+        format!("valid for {}", age(left.unsigned_abs()))
     };
     Some(warn_if(certificate.expires_soon(now), text.into()))
 }

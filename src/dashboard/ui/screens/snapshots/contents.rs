@@ -55,7 +55,8 @@ fn facts(file: &SnapshotContents) -> [(&'static str, String); 4] {
 
 /// Describes the size now, and after a defragmentation.
 fn sizes(file: &SnapshotContents, columns: u16) -> Vec<StyledLine> {
-    let (packed, bare) = (file.after_defragmentation, file.after_compaction);
+    let packed = file.after_defragmentation;
+    let bare = file.after_compaction;
     let rows = [
         (
             "the file",
@@ -72,15 +73,22 @@ fn sizes(file: &SnapshotContents, columns: u16) -> Vec<StyledLine> {
 }
 
 fn symbol(slot: &PageMapSlot) -> char {
-    let (pages, used) = (slot.pages(), slot.pages() - slot.free);
-    match used {
-        0 => '·',
-        _ if slot.meta * 2 >= pages => 'M',
-        _ if slot.branch * 2 >= pages => 'B',
-        _ if used == pages => '█',
-        _ if used * 3 >= pages * 2 => '▓',
-        _ if used * 3 >= pages => '▒',
-        _ => '░',
+    let pages = slot.pages();
+    let used = pages - slot.free;
+    if used == 0 {
+        '·'
+    } else if slot.meta * 2 >= pages {
+        'M'
+    } else if slot.branch * 2 >= pages {
+        'B'
+    } else if used == pages {
+        '█'
+    } else if used * 3 >= pages * 2 {
+        '▓'
+    } else if used * 3 >= pages {
+        '▒'
+    } else {
+        '░'
     }
 }
 
