@@ -4,7 +4,7 @@
 //! - it overlaps an operation of etcdtop, or a defragmentation of any member by any tool. This does not apply to
 //!   the signals of the process and of its memory.
 //! - the signal suffers from outages, and the period starts at most 10 s after the member has returned.
-//! A level is excused only until the recovery.
+//!   A level is excused only until the recovery.
 //!   See [`Excuses::is_effect_of_outage`] for these signals.
 //!
 //! Example: m2 starts again at 12:00:00. Its failed requests in a period from 12:00:05 are excused, and those in a

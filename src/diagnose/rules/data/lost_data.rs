@@ -11,6 +11,9 @@
 //! 5. The cluster is still empty, and this host has no files of a member: restore a snapshot.
 //! 6. Check the keys, and accept the change.
 //!
+//! A cluster is *still empty* if the change has left less than half of the old revision, and it has not reached
+//! that revision again.
+//!
 //! There is no finding if another etcd has the port of the member of this host. There is also none if that
 //! member has no quorum, and must join the cluster or has data to save.
 //!

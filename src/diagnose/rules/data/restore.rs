@@ -5,7 +5,8 @@
 //! - with another id, it does not use the restored data. That is critical.
 //!
 //! Each member that is not restored yet gets a critical finding:
-//! - If the polls show the rest of the old cluster, these are the members that respond.
+//! - If the polls show the rest of the old cluster, these are the members that respond. The rest has an
+//!   outage, and is listed by another cluster that runs at the URLs of its other members.
 //! - If the polls show the restored cluster of this host, these are the members that have not joined it.
 //!
 //! Example: m1 and m2 are restored, and m3 still runs with its old data. Both sides report

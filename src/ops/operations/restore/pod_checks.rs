@@ -2,11 +2,12 @@
 //! them by moving their manifests.
 //!
 //! If etcd's static pod uses the data directory, the restore is blocked unless:
-//! - it has `--static-pods`, and no second copy of a manifest exists;
+//! - it has `--static-pods`, and the kubelet reads no second copy of a manifest, such as `etcd.yaml.bak`;
 //! - the pod has the same `--name`, and its minor release is not older than that of the snapshot;
 //! - the snapshot has Kubernetes objects below the prefix that the API server reads.
 //!
-//! Another peer URL or a newer release only gets a warning. A pod with another data directory blocks
+//! Another peer URL, a newer release, or a name that only the kubelet knows gets a warning.
+//! A pod with another data directory blocks
 //! `--static-pods`, and otherwise gets a warning. A pod whose data directory is unknown always blocks.
 //!
 //! Example: the snapshot is from etcd 3.6, and the pod runs 3.5. The restore is blocked until the user has
