@@ -12,8 +12,10 @@ pub use crate::host::log::messages::{classify, classify_exit};
 use crate::lab::view::{ActionChoice, CoachEvent, CoachView, ScenarioState, WatcherView};
 use crate::model::cluster::fleet::{ClusterSummary, ContextRow};
 use crate::model::cluster::hashes::{HashCheck, MemberHash};
-use crate::model::host::usage::{Consumer, ConsumerName, DiskRates, DiskTraffic, HostUsage, Pressure};
-use crate::model::host::{CpuWait, DataDisk, DiskDevice, HostMemory, MemberHost, StorageFlags};
+use crate::model::host::usage::{Consumer, ConsumerName, DiskRates, DiskTraffic, HostUsage};
+use crate::model::host::{
+    CpuWait, DataDisk, DiskDevice, EtcdMemory, HostMemory, HostTotals, MemberHost, Pressure, StorageFlags,
+};
 use crate::model::metrics::Histogram;
 use crate::model::{
     Alarm, AlarmKind, Bytes, ClusterEvidence, ClusterId, ClusterView, Endpoint, MemberId, MemberState,
@@ -588,27 +590,27 @@ pub(crate) fn with_host(
             kind: Ok("SSD"),
             busy: Ok(0.12),
         }),
-        memory: Ok(HostMemory {
-            swapped: Bytes(0),
-            total: Bytes(8 << 30),
-            available: Bytes(5 << 30),
-            anonymous: Bytes(100 << 20),
-        }),
+        memory: Ok(EtcdMemory { swapped: Bytes(0), anonymous: Bytes(100 << 20) }),
         memory_limit: Ok(None),
         settings: None,
-        cpu_wait: Ok(CpuWait {
-            host_busy: Some(0.31),
-            waiting: Some(0.01),
-            steal: Some(0.0),
-            ..CpuWait::default()
-        }),
+        cpu_wait: Ok(CpuWait { waiting: Some(0.01), steal: Some(0.0), ..CpuWait::default() }),
         cpu_limit: Ok(None),
         flags: Ok(StorageFlags::default()),
         api_server_interval: Ok("5m".into()),
     };
     change(&mut host);
     evidence.of_mut(index).host = Some(Arc::new(Ok(host)));
+    evidence.host_totals = host_totals();
     evidence
+}
+
+fn host_totals() -> HostTotals {
+    HostTotals {
+        core_count: 4,
+        cpu_busy: Some(0.31),
+        memory: Ok(HostMemory { total: Bytes(8 << 30), available: Bytes(5 << 30), swap_used: None }),
+        pressure: Pressure { io: Some(0.02), cpu: Some(0.01), memory: Some(0.0) },
+    }
 }
 
 /// Returns the usage of the host in [`with_host`]: etcd, a pod, the API server and a service. None stands out.
@@ -640,11 +642,7 @@ pub(crate) fn host_usage() -> HostUsage {
         consumers: consumers.collect(),
         span: Duration::from_secs(30),
         disk: Some(DiskTraffic { rates: DiskRates::default(), write_time: None }),
-        core_count: 4,
-        cpu_busy: Some(0.31),
-        memory_total: Bytes(8 << 30),
-        memory_available: Bytes(5 << 30),
-        pressure: Pressure { io: Some(0.02), cpu: Some(0.01), memory: Some(0.0) },
+        totals: host_totals(),
         kernel_messages: Some(Vec::new()),
         ..HostUsage::default()
     }

@@ -11,6 +11,7 @@ pub(super) mod peers;
 pub(super) mod procfs;
 pub(super) mod record;
 pub(super) mod resources;
+pub(super) mod sample;
 pub(super) mod search;
 pub(super) mod trust;
 pub(super) mod usage;

@@ -35,7 +35,7 @@ pub struct MemberHost {
     pub pid: u32,
     pub state: ProcessState,
     pub disk: HostValue<DataDisk>,
-    pub memory: HostValue<HostMemory>,
+    pub memory: HostValue<EtcdMemory>,
     pub memory_limit: HostValue<Option<Bytes>>,
     pub cpu_wait: HostValue<CpuWait>,
     /// Smallest limit of its cgroups, in cores.
@@ -115,11 +115,46 @@ pub struct DiskDevice {
     pub is_rotational: bool,
 }
 
-/// Memory of the host, and etcd's part of it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The values of this host as a whole, from one sample.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct HostTotals {
+    pub core_count: u32,
+    /// Share of the last 30 s in which the CPUs were busy. `None` until the second sample.
+    pub cpu_busy: Option<f64>,
+    pub memory: HostValue<HostMemory>,
+    pub pressure: Pressure,
+}
+
+impl Default for HostTotals {
+    fn default() -> Self {
+        Self { core_count: 0, cpu_busy: None, memory: Err("not read"), pressure: Pressure::default() }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HostMemory {
     pub total: Bytes,
     pub available: Bytes,
+    /// `None` if the host has no swap.
+    pub swap_used: Option<Bytes>,
+}
+
+impl HostMemory {
+    pub fn used(self) -> Bytes {
+        self.total.saturating_sub(self.available)
+    }
+}
+
+/// The shares of the last 10 s in which a task has waited for a resource (`some avg10` in `/proc/pressure`).
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Pressure {
+    pub io: Option<f64>,
+    pub cpu: Option<f64>,
+    pub memory: Option<f64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EtcdMemory {
     /// Memory of etcd without the mapped database file, whose pages the kernel can drop.
     pub anonymous: Bytes,
     /// Memory of etcd that is in swap.
@@ -189,15 +224,18 @@ impl StorageFlags {
 }
 
 fn describe<T>(value: &HostValue<T>, text: impl FnOnce(&T) -> String) -> String {
-    value.as_ref().map_or_else(|reason| format!("unknown: {reason}"), text)
+    match value {
+        Ok(value) => text(value),
+        Err(reason) => format!("unknown: {reason}"),
+    }
 }
 
 impl MemberHost {
     /// Returns labels and values for the data disk and the free memory.
-    pub fn disk_rows(&self) -> Vec<(&'static str, String)> {
+    pub fn disk_rows(&self, totals: &HostTotals) -> Vec<(&'static str, String)> {
         let mut rows = vec![("disk free", describe(&self.disk, |d| format!("{} of {}", d.free, d.size)))];
         if let Ok(disk) = &self.disk {
-            let file_system = disk.file_system.as_ref().map_or_else(String::new, |name| format!("{name}, "));
+            let file_system = disk.file_system.as_ref().map(|name| format!("{name}, ")).unwrap_or_default();
             rows.extend([
                 ("disk type", file_system + &describe(&disk.kind, ToString::to_string)),
                 ("disk load", describe(&disk.busy, |share| format!("{} busy", percent(*share)))),
@@ -205,19 +243,19 @@ impl MemberHost {
             ]);
             rows.extend(disk.wal_free.map(|free| ("WAL disk free", free.to_string())));
         }
-        rows.push(("memory free", describe(&self.memory, |m| format!("{} of {}", m.available, m.total))));
+        rows.push(("memory free", describe(&totals.memory, |m| format!("{} of {}", m.available, m.total))));
         rows
     }
 
     /// Returns labels and values for the limits and for compaction.
-    pub fn setting_rows(&self) -> Vec<(&'static str, String)> {
+    pub fn setting_rows(&self, totals: &HostTotals) -> Vec<(&'static str, String)> {
         vec![
             (
                 "memory limit",
                 describe(&self.memory_limit, |limit| limit.map_or("none".into(), |b| b.to_string())),
             ),
             ("CPU limit", describe(&self.cpu_limit, |limit| describe_limit(*limit, &self.cpu_wait))),
-            ("CPU wait", describe(&self.cpu_wait, CpuWait::describe)),
+            ("CPU wait", describe(&self.cpu_wait, |wait| wait.describe(totals.pressure.cpu))),
             ("quota flag", describe(&self.flags, StorageFlags::describe_quota)),
             ("auto-compaction", describe(&self.flags, StorageFlags::describe_compaction)),
             ("API server", describe(&self.api_server_interval, describe_interval)),
@@ -243,22 +281,18 @@ pub enum ProcessState {
 /// Shares from 0 to 1, between the last two readings. A value is `None` if the kernel does not show it.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct CpuWait {
-    /// Time in which the CPUs of the host were not idle.
-    pub host_busy: Option<f64>,
     /// Time that the threads of etcd have spent in the run queue, added up.
     pub waiting: Option<f64>,
     /// Periods in which a cgroup of etcd has reached its limit.
     pub throttled: Option<f64>,
     /// Time that the hypervisor has given to other machines.
     pub steal: Option<f64>,
-    /// Time in which any program of the host has waited for a CPU.
-    pub pressure: Option<f64>,
 }
 
 impl CpuWait {
     /// Returns a text such as `etcd 2%, host 5%, steal 0%`.
-    pub fn describe(&self) -> String {
-        let shares = [("etcd", self.waiting), ("host", self.pressure), ("steal", self.steal)];
+    pub fn describe(&self, host_pressure: Option<f64>) -> String {
+        let shares = [("etcd", self.waiting), ("host", host_pressure), ("steal", self.steal)];
         shares.iter().filter_map(|(name, share)| Some(format!("{name} {}", percent((*share)?)))).join(", ")
     }
 }
@@ -270,7 +304,9 @@ pub fn cores(count: f64) -> String {
 
 /// Returns a text such as `0.50 cores, 40% throttled`.
 fn describe_limit(limit: Option<f64>, wait: &HostValue<CpuWait>) -> String {
-    let throttled = wait.ok().and_then(|wait| wait.throttled);
-    let throttled = throttled.map(|share| format!(", {} throttled", percent(share))).unwrap_or_default();
-    limit.map_or_else(|| "none".into(), |limit| cores(limit) + &throttled)
+    let Some(limit) = limit else { return "none".into() };
+    match wait.ok().and_then(|wait| wait.throttled) {
+        Some(share) => format!("{}, {} throttled", cores(limit), percent(share)),
+        None => cores(limit),
+    }
 }

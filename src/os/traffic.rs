@@ -48,28 +48,41 @@ pub struct SocketPath {
     pub mtu: u32,
 }
 
-/// Returns the connections that have one of `ports` at either end, and that neither end has closed.
+/// The end of a connection that has the requested port.
+#[derive(Clone, Copy, Debug)]
+pub enum PortEnd {
+    /// Selects the sockets of the server.
+    Local,
+    /// Selects the sockets of its clients.
+    Remote,
+}
+
+/// Returns the connections that have one of `ports` at `end`, and that neither end has closed.
 ///
 /// `network` is a file such as `/proc/7/ns/net`. Without it, the network namespace of etcdtop is read.
 ///
 /// # Errors
 /// Another namespace needs `CAP_SYS_ADMIN`. The counters need Linux 4.1 with the module `tcp_diag`.
-pub fn read_traffic(network: Option<&Path>, ports: &[u16]) -> io::Result<Vec<SocketTraffic>> {
-    let mut sockets = read_traffic_in_any_phase(network, ports)?;
+pub fn read_traffic(network: Option<&Path>, ports: &[u16], end: PortEnd) -> io::Result<Vec<SocketTraffic>> {
+    let mut sockets = read_sockets(network, ports, &[end])?;
     sockets.retain(|socket| socket.path.phase == SocketPhase::Open && !socket.path.is_closed_by_remote);
     Ok(sockets)
 }
 
-/// Like [`read_traffic`], with the connections that are opening or closing.
+/// Like [`read_traffic`], for both ends, and with the connections that are opening or closing.
 ///
 /// # Errors
 /// See [`read_traffic`].
 pub fn read_traffic_in_any_phase(network: Option<&Path>, ports: &[u16]) -> io::Result<Vec<SocketTraffic>> {
+    read_sockets(network, ports, &[PortEnd::Local, PortEnd::Remote])
+}
+
+fn read_sockets(network: Option<&Path>, ports: &[u16], ends: &[PortEnd]) -> io::Result<Vec<SocketTraffic>> {
     #[cfg(target_os = "linux")]
-    return sock_diag::read(network, ports);
+    return sock_diag::read(network, ports, ends);
     #[cfg(not(target_os = "linux"))]
     {
-        let _ = (network, ports);
+        let _ = (network, ports, ends);
         Err(io::ErrorKind::Unsupported.into())
     }
 }
@@ -93,7 +106,7 @@ mod sock_diag {
     use rustix::net::{AddressFamily, SocketFlags, SocketType, netlink, socket_with};
     use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-    use super::{SocketPath, SocketPhase, SocketTraffic};
+    use super::{PortEnd, SocketPath, SocketPhase, SocketTraffic};
 
     // Offsets in `struct tcp_info`. The parser of the crate rejects the shorter struct of older kernels.
     const RETRANSMITS: usize = 2;
@@ -106,7 +119,11 @@ mod sock_diag {
     const NOTSENT_BYTES: usize = 144;
     const BYTES_SENT: usize = 200;
 
-    pub(super) fn read(network: Option<&Path>, ports: &[u16]) -> io::Result<Vec<SocketTraffic>> {
+    pub(super) fn read(
+        network: Option<&Path>,
+        ports: &[u16],
+        ends: &[PortEnd],
+    ) -> io::Result<Vec<SocketTraffic>> {
         let socket = match network {
             Some(network) => open_in(network)?,
             None => open()?,
@@ -114,10 +131,14 @@ mod sock_diag {
         let mut found = Vec::new();
         for &port in ports {
             for (family, any) in [(AF_INET, SocketId::new_v4()), (AF_INET6, SocketId::new_v6())] {
-                request(&socket, family, SocketId { source_port: port, ..any.clone() })?;
-                receive(&socket, &mut found)?;
-                request(&socket, family, SocketId { destination_port: port, ..any })?;
-                receive(&socket, &mut found)?;
+                for end in ends {
+                    let filter = match end {
+                        PortEnd::Local => SocketId { source_port: port, ..any.clone() },
+                        PortEnd::Remote => SocketId { destination_port: port, ..any.clone() },
+                    };
+                    request(&socket, family, filter)?;
+                    receive(&socket, &mut found)?;
+                }
             }
         }
         Ok(found)
@@ -240,7 +261,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let count = || {
-            let sockets = read_traffic(None, &[address.port()]).unwrap();
+            let sockets = read_traffic(None, &[address.port()], PortEnd::Local).unwrap();
             sockets.iter().filter(|socket| socket.local == address).count()
         };
         let client = TcpStream::connect(address).unwrap();

@@ -5,19 +5,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use itertools::Itertools;
 use jiff::{SignedDuration, Timestamp};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::endpoint::task::OpenConnections;
+use super::host::clients::next_pause;
 use super::host::reading::{BlockingState, HostDemand};
 use super::host::{ClientReaders, HostPoller};
 use super::kubernetes::KubernetesProbe;
 use super::local::LocalPoller;
 use super::options::HUNG_TIMEOUT;
 use crate::etcd::Connection;
-use crate::host::{HostFiles, UsageReader};
+use crate::host::{ConsumerReader, HostFiles};
 use crate::model::{ClusterEvidence, ClusterView, Endpoint, MemberId, MemberState};
 
 /// Some heartbeats of a cluster with a long election timeout.
@@ -26,10 +28,6 @@ const MAX_MESSAGE_AGE: SignedDuration = SignedDuration::from_secs(2);
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 const USAGE_INTERVAL: Duration = Duration::from_secs(2);
 const HOST_INTERVAL: Duration = Duration::from_secs(5);
-/// The kernel forgets a connection when it closes. etcdctl holds one for about this long for a large read.
-const SHORT_CLIENT_INTERVAL: Duration = Duration::from_millis(100);
-/// Clients are read at that interval for this long, and then only while the top client has disconnected.
-const SHORT_CLIENT_SEARCH: Duration = Duration::from_secs(10);
 
 /// What the members are asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -234,21 +232,18 @@ impl PollHandle {
         let poll = self.clone();
         JoinSet::from_iter([async move {
             let readers = ClientReaders::default();
-            let mut _attached = poll.host.read_clients(&readers, poll.view()).await;
+            let mut readings = poll.host.read_clients(&readers, poll.view()).await;
             poll.poll_now();
             let first_at = Instant::now();
-            let mut pause = SHORT_CLIENT_INTERVAL;
+            let mut reading_time = Duration::ZERO;
             loop {
-                sleep(pause).await;
-                let started_at = Instant::now();
-                let readings = poll.host.read_clients(&readers, poll.view()).await;
-                let mut top = readings.values().filter_map(|clients| clients.as_deref().ok()?.first());
-                let has_short_client = top.any(|client| client.connections == 0);
-                let is_new = first_at.elapsed() < SHORT_CLIENT_SEARCH;
-                pause = if has_short_client || is_new { SHORT_CLIENT_INTERVAL } else { interval };
-                _attached = readings;
+                let clients = readings.values().filter_map(|clients| clients.as_deref().ok()).collect_vec();
+                let pause = next_pause(&clients, first_at.elapsed(), interval);
                 // A host with very many open files must not lose a core to this.
-                pause = pause.max(started_at.elapsed() * 4);
+                sleep(pause.max(reading_time * 4)).await;
+                let started_at = Instant::now();
+                readings = poll.host.read_clients(&readers, poll.view()).await;
+                reading_time = started_at.elapsed();
             }
         }])
     }
@@ -259,7 +254,8 @@ impl PollHandle {
     pub fn follow_usage(&self) -> JoinSet<()> {
         let poll = self.clone();
         JoinSet::from_iter([async move {
-            let reader = BlockingState::new(UsageReader::new(HostFiles::this()));
+            let reader = BlockingState::new(ConsumerReader::new(HostFiles::this()));
+            poll.host.reader.restart_average();
             let mut _attached = poll.host.read_usage(&reader, &poll.view()).await;
             // The second reading gives the first rates.
             let mut pause = Duration::from_secs(1);
@@ -281,7 +277,7 @@ impl PollHandle {
     ) -> Arc<ClusterEvidence> {
         let mut usage = self.host.usage.subscribe();
         drop(timeout(limit, usage.wait_for(|usage| usage.strong_count() > 0)).await);
-        Arc::make_mut(&mut evidence).host_usage = usage.borrow().upgrade();
+        self.host.attach_sample(Arc::make_mut(&mut evidence));
         evidence
     }
 

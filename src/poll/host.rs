@@ -15,7 +15,8 @@ use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
 use crate::host::{
-    ConnectionReader, HostProcess, HostSample, SoughtMember, UsageReader, ValueReader, find_processes,
+    ConnectionReader, ConsumerReader, HostFiles, HostProcess, HostReader, SoughtMember, ValueReader,
+    find_processes,
 };
 use crate::model::host::clients::ClientLoad;
 use crate::model::host::usage::HostUsage;
@@ -31,6 +32,8 @@ type Readings = HashMap<RowKey, Arc<HostValue<MemberHost>>>;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct HostPoller {
+    /// Takes the sample for each reading of the members, and for each reading of the process table.
+    pub(super) reader: HostReader,
     members: BlockingState<LocalMembers>,
     /// These are apart from `members`, so that the log can be read while the data disk hangs.
     processes: Arc<Mutex<Vec<(RowKey, HostProcess)>>>,
@@ -50,7 +53,7 @@ impl HostPoller {
     /// Adds the last readings to a view.
     pub(super) fn attach(&self, evidence: &mut ClusterEvidence) {
         self.logs.attach(evidence);
-        evidence.host_usage = self.usage.borrow().upgrade();
+        self.attach_sample(evidence);
         let readings = self.readings();
         let clients =
             self.clients.lock().unwrap_or_else(PoisonError::into_inner).upgrade().unwrap_or_default();
@@ -60,6 +63,11 @@ impl HostPoller {
             own.host = readings.get(&key).cloned();
             own.clients = clients.get(&key).cloned();
         }
+    }
+
+    pub(super) fn attach_sample(&self, evidence: &mut ClusterEvidence) {
+        evidence.host_totals = self.reader.totals();
+        evidence.host_usage = self.usage.borrow().upgrade();
     }
 
     /// Uses the processes that [`Self::read`] has found. Views have the clients until the result is dropped.
@@ -93,7 +101,7 @@ impl HostPoller {
     /// Uses the processes and disks that [`Self::read`] has found. Views have the usage until the result is dropped.
     pub(super) async fn read_usage(
         &self,
-        reader: &BlockingState<UsageReader>,
+        consumers: &BlockingState<ConsumerReader>,
         evidence: &ClusterEvidence,
     ) -> Arc<HostValue<HostUsage>> {
         let hosts = self.readings().values().filter_map(|host| host.as_ref().clone().ok()).collect_vec();
@@ -103,9 +111,13 @@ impl HostPoller {
         let stopped_dir = if hosts.is_empty() { data_dir } else { None };
         let disks = hosts.into_iter().flat_map(|host| host.disk).flat_map(|disk| disk.disks);
         let disks = disks.sorted_by(|a, b| a.number.cmp(&b.number)).dedup().collect_vec();
-        let usage = reader.run(READ_TIMEOUT, move |reader| match stopped_dir {
-            Some(data_dir) => reader.read_with_directory(&members, &data_dir),
-            None => reader.read(&members, &disks),
+        let reader = self.reader.clone();
+        let usage = consumers.run(READ_TIMEOUT, move |consumers| {
+            let sample = reader.read(&HostFiles::this());
+            match stopped_dir {
+                Some(data_dir) => consumers.read_with_directory(&sample, &members, &data_dir),
+                None => consumers.read(&sample, &members, &disks),
+            }
         });
         let usage = Arc::new(usage.await.ok_or(TIMED_OUT));
         self.usage.send_replace(Arc::downgrade(&usage));
@@ -131,11 +143,12 @@ impl HostPoller {
     async fn read_values(&self, view: &ClusterView, searched: Arc<Notify>) {
         let sought: Vec<_> = view.members.iter().filter_map(SoughtMember::from_view).collect();
         let processes = Arc::clone(&self.processes);
+        let reader = self.reader.clone();
         let read = self.members.run(READ_TIMEOUT, move |members| {
             let found = members.find(sought);
             *processes.lock().unwrap_or_else(PoisonError::into_inner) = found;
             searched.notify_one();
-            members.read()
+            members.read(&reader)
         });
         match read.await {
             Some(readings) => *self.readings() = readings,
@@ -184,13 +197,19 @@ impl LocalMembers {
         processes.collect()
     }
 
-    fn read(&mut self) -> Readings {
-        let host = LazyCell::new(HostSample::read);
-        let readings = self.sought.iter().zip(&mut self.found).filter_map(|(member, found)| {
-            let reading = found.as_mut()?.as_mut().map(|reader| reader.read(&host)).map_err(|reason| *reason);
-            Some(((member.endpoint.clone(), member.id), Arc::new(reading)))
-        });
-        readings.collect()
+    fn read(&mut self, host: &HostReader) -> Readings {
+        // A host without a member needs no sample.
+        let sample = LazyCell::new(|| host.read(&HostFiles::this()));
+        let mut readings = Readings::new();
+        for (member, found) in self.sought.iter().zip(&mut self.found) {
+            let reading = match found {
+                Some(Ok(reader)) => Ok(reader.read(&sample)),
+                Some(Err(reason)) => Err(*reason),
+                None => continue,
+            };
+            readings.insert((member.endpoint.clone(), member.id), Arc::new(reading));
+        }
+        readings
     }
 
     fn processes(&self) -> impl Iterator<Item = &HostProcess> {

@@ -246,8 +246,12 @@ fn describe(usage: &HostUsage, consumer: &Consumer, resource: Resource, m: &Memb
             return sentence!("{consumer} {transfer} {preposition} the disk of {}", m);
         }
         Resource::Disk | Resource::Space => format!("{transfer} (all disks)"),
-        Resource::Cpu => format!("uses {} of {}", cores(consumer.cores.unwrap_or(0.0)), usage.core_count),
-        Resource::Memory => format!("uses {} of {}", consumer.memory, usage.memory_total),
+        Resource::Cpu => {
+            format!("uses {} of {}", cores(consumer.cores.unwrap_or(0.0)), usage.totals.core_count)
+        }
+        Resource::Memory => {
+            format!("uses {} of {}", consumer.memory, usage.totals.memory.unwrap_or_default().total)
+        }
     };
     sentence!("{consumer} {amount} on the host of {}", m)
 }

@@ -161,34 +161,56 @@ impl MemberSources<'_> {
         }
     }
 
+    /// Returns the row of etcd in the process table. The top consumer comes from that table too.
+    fn etcd_consumer(&self) -> Option<&Consumer> {
+        self.usage?.of_etcd(self.host?.pid)
+    }
+
     fn cpu(&self, m: &MemberView) -> Vec<Option<String>> {
-        let of_host = self.host.zip(self.usage).and_then(|(host, usage)| usage.of_etcd(host.pid)?.cores);
-        let of_metrics = self.signals.iter().find(|r| r.signal.name == names::CPU).and_then(|r| r.now);
-        let used = of_host.or(of_metrics.map(|used| used.number));
-        // For a member on another host, GOMAXPROCS stands for the number of cores.
-        let count =
-            self.usage.map(|usage| usage.core_count.into()).or(m.metrics.as_ref().and_then(|s| s.max_cores));
-        let own = used.map(|used| match count {
+        let own = self.etcd_cores().map(|used| match self.core_count(m) {
             Some(count) => format!("etcd {used:.2} of {}", quantity(count, "core")),
             None => format!("etcd {}", cores(used)),
         });
-        let limit = self.host.and_then(|host| host.cpu_limit.ok()?).map(|limit| format!("limit {limit:.2}"));
-        let busy =
-            self.usage.and_then(|usage| usage.cpu_busy).map(|busy| format!("host {} busy", percent(busy)));
-        vec![own, limit.or(busy)]
+        if let Some(limit) = self.host.and_then(|host| host.cpu_limit.ok()?) {
+            return vec![own, Some(format!("limit {limit:.2}"))];
+        }
+        let busy = self.usage.and_then(|usage| usage.totals.cpu_busy);
+        vec![own, busy.map(|busy| format!("host {} busy", percent(busy)))]
+    }
+
+    fn etcd_cores(&self) -> Option<f64> {
+        if let Some(used) = self.etcd_consumer().and_then(|etcd| etcd.cores) {
+            return Some(used);
+        }
+        Some(self.signals.iter().find(|r| r.signal.name == names::CPU)?.now?.number)
+    }
+
+    fn core_count(&self, m: &MemberView) -> Option<u64> {
+        match self.usage {
+            Some(usage) => Some(usage.totals.core_count.into()),
+            // For a member on another host, GOMAXPROCS stands for the number of cores.
+            None => m.metrics.as_ref()?.max_cores,
+        }
     }
 
     fn memory(&self) -> Vec<Option<String>> {
-        let own = match self.host.and_then(|host| host.memory.ok()) {
-            Some(memory) => Some(format!("etcd {}", memory.anonymous)),
-            None => self.now(names::MEMORY).map(|size| format!("etcd {size} resident")),
-        };
+        let own = self.etcd_memory();
         let limit = self.host.and_then(|host| host.memory_limit.ok()?);
-        match self.usage {
-            Some(usage) if limit.is_none_or(|limit| limit > usage.memory_available) => {
-                vec![own, Some(format!("{} available", usage.memory_available))]
+        match self.usage.and_then(|usage| usage.totals.memory.ok()) {
+            Some(memory) if limit.is_none_or(|limit| limit > memory.available) => {
+                vec![own, Some(format!("{} available", memory.available))]
             }
             _ => vec![own, limit.map(|limit| format!("limit {limit}"))],
         }
+    }
+
+    fn etcd_memory(&self) -> Option<String> {
+        if let Some(etcd) = self.etcd_consumer() {
+            return Some(format!("etcd {}", etcd.memory));
+        }
+        if let Some(memory) = self.host.and_then(|host| host.memory.ok()) {
+            return Some(format!("etcd {}", memory.anonymous));
+        }
+        Some(format!("etcd {} resident", self.now(names::MEMORY)?))
     }
 }

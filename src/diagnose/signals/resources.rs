@@ -201,7 +201,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         label: Some("disk utilization"),
         layer: Layer::Disk,
         unit: Unit::Share,
-        source: "/sys on its host",
+        source: "/proc/diskstats on its host",
         needs_host: true,
         measure: Level(|view, m| view.data_disk(m)?.busy.ok()),
         meaning: "The share of time in which the disk of the db was busy with any program (%util of iostat).",
@@ -491,9 +491,9 @@ const MAX_MEMORY_SHARE: f64 = 0.8;
 
 fn memory_use(evidence: &ClusterEvidence, m: &MemberView) -> Option<f64> {
     let host = evidence.known_host(m)?;
-    let memory = host.memory.ok()?;
-    let limit = host.memory_limit.ok().flatten().map_or(memory.total, |limit| limit.min(memory.total));
-    let share = memory.anonymous.share_of(limit);
+    let total = evidence.host_totals.memory.ok()?.total;
+    let limit = host.memory_limit.ok().flatten().map_or(total, |limit| limit.min(total));
+    let share = host.memory.ok()?.anonymous.share_of(limit);
     // An unknown limit can be far below the memory of the host, so a small share proves nothing.
     if host.memory_limit.is_ok() || share > MAX_MEMORY_SHARE { Some(share) } else { None }
 }

@@ -27,17 +27,12 @@ pub(super) static SIGNALS: &[Signal] = &[
     Signal { name: names::DEFRAGMENTING, measure: Gauge(|s| s.defrag_inflight.map(f64::from)), ..ROW },
     Signal { name: names::LEADER_MOVES, measure: Events(leader_moves, 0.0), ..ROW },
     Signal { name: names::CALL_ERRORS, measure: Rate(call_errors, ONE), scope: Scope::Error, ..ROW },
-    Signal {
-        name: names::HOST_CPU,
-        measure: Level(|view, m| view.known_host(m)?.cpu_wait.ok()?.host_busy),
-        ..ROW
-    },
+    Signal { name: names::HOST_CPU, measure: Level(|view, m| view.totals_beside(m)?.cpu_busy), ..ROW },
     Signal { name: names::HOST_MEMORY, measure: Level(host_memory), ..ROW },
 ];
 
 fn host_memory(evidence: &ClusterEvidence, m: &MemberView) -> Option<f64> {
-    let memory = evidence.known_host(m)?.memory.ok()?;
-    Some(memory.total.saturating_sub(memory.available).as_f64())
+    Some(evidence.totals_beside(m)?.memory.ok()?.used().as_f64())
 }
 
 fn leader_moves(sample: &MetricsSample, _: &Subject) -> Option<u64> {

@@ -123,7 +123,8 @@ fn hung_member_blames_a_busy_program_only_while_it_waits_for_a_cpu() {
     for (waiting, expected) in [(1.0, Some(POD)), (0.0, None)] {
         let hung = with_state(cluster_without_findings(3), 1, MemberState::Hung, "why");
         let mut evidence = with_host(hung, 1, |host| host.cpu_wait.as_mut().unwrap().waiting = Some(waiting));
-        let mut usage = HostUsage { cpu_busy: Some(1.0), ..host_usage() };
+        let mut usage = host_usage();
+        usage.totals.cpu_busy = Some(1.0);
         usage.consumers[1].cores = Some(3.1);
         evidence.host_usage = Some(Arc::new(Ok(usage)));
         assert_eq!(culprit(&worst(&evidence)), expected);
@@ -138,7 +139,8 @@ fn busy_program_explains_a_wait_for_the_cpu_but_not_a_limit() {
             wait.waiting = Some(0.8);
             wait.throttled = throttled;
         });
-        let mut usage = HostUsage { cpu_busy: Some(1.0), ..host_usage() };
+        let mut usage = host_usage();
+        usage.totals.cpu_busy = Some(1.0);
         usage.consumers[1].cores = Some(3.1);
         evidence.host_usage = Some(Arc::new(Ok(usage)));
         let finding = worst(&evidence);

@@ -88,7 +88,7 @@ fn method(name: &str, handled: u64, failed: u64) -> (GrpcMethod, MethodStats) {
 }
 
 fn change_host(evidence: &mut ClusterEvidence, index: usize, change: fn(&mut MemberHost)) {
-    evidence.of_mut(index).host = with_host(healthy(1), 0, change).of_mut(0).host.take();
+    *evidence = with_host(evidence.clone(), index, change);
 }
 
 #[test]

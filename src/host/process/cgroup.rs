@@ -1,5 +1,6 @@
-//! The limits of a process in cgroups of version 1 and 2. `cgroups` is always the text of `/proc/PID/cgroup`.
+//! Limits and counters of cgroups, in version 1 and 2. `cgroups` is always the text of `/proc/PID/cgroup`.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
@@ -14,12 +15,19 @@ pub(super) const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
 /// Returns the directory of the cgroup of the process, and those above it.
 fn directories(cgroups: &str, root: &Path, controller: &str) -> HostValue<Vec<PathBuf>> {
-    let v1 = group_path(cgroups, controller).map(|path| (root.join(controller), path));
-    let (root, path) = v1
-        .or_else(|| Some((root.into(), group_path(cgroups, "")?)))
-        .filter(|(root, path)| !path.starts_with("..") && root.join(path).join("cgroup.procs").exists())
-        .ok_or("its cgroup is not visible")?;
-    Ok(Path::new(path).ancestors().map(|group| root.join(group)).collect())
+    const NOT_VISIBLE: &str = "its cgroup is not visible";
+    let (mount, path) = match group_path(cgroups, controller) {
+        Some(path) => (root.join(controller), path),
+        None => (root.into(), group_path(cgroups, "").ok_or(NOT_VISIBLE)?),
+    };
+    if path.starts_with("..") || !mount.join(path).join("cgroup.procs").exists() {
+        return Err(NOT_VISIBLE);
+    }
+    Ok(Path::new(path).ancestors().map(|group| mount.join(group)).collect())
+}
+
+fn own_directory(cgroups: &str, root: &Path, controller: &str) -> Option<PathBuf> {
+    directories(cgroups, root, controller).ok()?.into_iter().next()
 }
 
 /// In version 2, the name of the controller is empty.
@@ -39,20 +47,56 @@ fn own_memory_limit(group: &Path) -> Option<Bytes> {
     const UNLIMITED: u64 = 1 << 62;
     let files = ["memory.max", "memory.limit_in_bytes"].into_iter();
     let limit = files.filter_map(|file| read_text(group.join(file)).trim().parse().ok()).min()?;
-    (limit < UNLIMITED).then_some(Bytes(limit))
+    if limit < UNLIMITED { Some(Bytes(limit)) } else { None }
 }
 
 /// Returns the CPU limit in cores and the memory limit of a cgroup, without the limits above it.
 pub(super) fn own_limits(cgroups: &str, root: &Path) -> (Option<f64>, Option<Bytes>) {
-    let own = |controller| directories(cgroups, root, controller).ok()?.into_iter().next();
-    let cores = own("cpu").and_then(cpu_limit).map(|(_, cores)| cores);
-    (cores, own("memory").and_then(|group| own_memory_limit(&group)))
+    let cores = own_directory(cgroups, root, "cpu").and_then(cpu_limit).map(|(_, cores)| cores);
+    let memory = own_directory(cgroups, root, "memory").and_then(|group| own_memory_limit(&group));
+    (cores, memory)
 }
 
-/// Returns the anonymous memory of a cgroup and of those below it.
-pub(super) fn anonymous_memory(cgroups: &str, root: &Path) -> Option<Bytes> {
-    let stat = read_text(directories(cgroups, root, "memory").ok()?.first()?.join("memory.stat"));
-    number_after(&stat, "anon ").or_else(|| number_after(&stat, "total_rss ")).map(Bytes)
+/// Returns the anonymous and the shared memory of a cgroup and of those below it. Each page counts once.
+pub(super) fn used_memory(cgroups: &str, root: &Path) -> Option<Bytes> {
+    let stat = read_text(own_directory(cgroups, root, "memory")?.join("memory.stat"));
+    let is_version_1 = group_path(cgroups, "memory").is_some();
+    let (anonymous, shared) = if is_version_1 { ("total_rss ", "total_shmem ") } else { ("anon ", "shmem ") };
+    let anonymous: u64 = number_after(&stat, anonymous)?;
+    Some(Bytes(anonymous.saturating_add(number_after(&stat, shared).unwrap_or(0))))
+}
+
+/// The CPU time of all processes that a cgroup has ever had.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct CgroupCpu {
+    /// In hundredths of a second.
+    ticks: u64,
+    /// The inode of the cgroup. A new cgroup with the same name has another one.
+    inode: u64,
+}
+
+impl CgroupCpu {
+    /// Returns `None` if the cgroup was created again, as systemd does when it restarts a service.
+    pub const fn ticks_since(self, before: Self) -> Option<u64> {
+        if self.inode != before.inode {
+            return None;
+        }
+        self.ticks.checked_sub(before.ticks)
+    }
+}
+
+pub(super) fn cpu_time(cgroups: &str, root: &Path) -> Option<CgroupCpu> {
+    if group_path(cgroups, "cpuacct").is_some() {
+        let group = own_directory(cgroups, root, "cpuacct")?;
+        let nanoseconds: u64 = read_text(group.join("cpuacct.usage")).trim().parse().ok()?;
+        return Some(CgroupCpu { ticks: nanoseconds / 10_000_000, inode: group.metadata().ok()?.ino() });
+    }
+    // Version 2 counts the time also without the controller `cpu`. Beside version 1, it is in `unified`.
+    let unified = root.join("unified");
+    let mount = if unified.exists() { &unified } else { root };
+    let group = own_directory(cgroups, mount, "")?;
+    let microseconds: u64 = number_after(&read_text(group.join("cpu.stat")), "usage_usec ")?;
+    Some(CgroupCpu { ticks: microseconds / 10_000, inode: group.metadata().ok()?.ino() })
 }
 
 /// Returns the bytes that a cgroup has read and written, on the one of `disks` where it has most.
@@ -61,11 +105,14 @@ pub(super) fn anonymous_memory(cgroups: &str, root: &Path) -> Option<Bytes> {
 pub(super) fn disk_bytes(cgroups: &str, root: &Path, disks: &[DiskDevice]) -> Option<(u64, u64)> {
     let text = files::read_to_string(root.join(group_path(cgroups, "")?).join("io.stat")).ok()?;
     let counters = disks.iter().map(|disk| {
-        let line = text.lines().find(|line| line.split(' ').next() == Some(&disk.number));
-        let counter = |name| line?.split(' ').find_map(|word| number_after(word, name));
-        (counter("rbytes=").unwrap_or(0), counter("wbytes=").unwrap_or(0))
+        let line = text.lines().find(|line| line.split(' ').next() == Some(&disk.number)).unwrap_or_default();
+        (io_counter(line, "rbytes="), io_counter(line, "wbytes="))
     });
-    counters.max_by_key(|(read, written): &(u64, u64)| read.saturating_add(*written))
+    counters.max_by_key(|(read, written)| read.saturating_add(*written))
+}
+
+fn io_counter(line: &str, label: &str) -> u64 {
+    line.split(' ').find_map(|word| number_after(word, label)).unwrap_or(0)
 }
 
 /// Returns each cgroup that has a CPU limit, with that limit in cores.

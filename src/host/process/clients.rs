@@ -1,6 +1,9 @@
 //! The connections to the client port of an etcd on this host, each with the name of its client.
+//!
+//! A client is named once, when its connection is new. If a visible process of this host has the other end,
+//! the client is that process. Otherwise it is the remote address. Connections of etcd to itself are left out.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -13,20 +16,20 @@ use crate::host::sockets::tcp_sockets;
 use crate::model::Endpoint;
 use crate::model::host::HostValue;
 use crate::model::host::clients::ClientName;
-use crate::os::traffic::{SocketTraffic, read_traffic};
+use crate::os::traffic::{PortEnd, SocketTraffic, read_traffic};
 
 /// Reads the connections of one etcd repeatedly.
 #[derive(Debug)]
 pub struct ConnectionReader {
     pub process: HostProcess,
     listeners: Vec<SocketAddr>,
-    /// The process of each local socket, by inode. `None` if it was not found.
-    owners: HashMap<u64, Option<ClientName>>,
+    /// The client of each open connection, by its cookie.
+    clients: HashMap<[u8; 8], ClientName>,
 }
 
 impl ConnectionReader {
     pub fn new(process: HostProcess) -> Self {
-        Self { process, listeners: Vec::new(), owners: HashMap::new() }
+        Self { process, listeners: Vec::new(), clients: HashMap::new() }
     }
 
     /// Returns etcd's end of each connection. `endpoint` gives the port if the settings of etcd do not.
@@ -39,36 +42,30 @@ impl ConnectionReader {
             return Err("its client port was not found");
         }
         let network = other_network(&self.process);
-        let sockets = read_traffic(network.as_deref(), &ports).map_err(|error| match error.kind() {
-            io::ErrorKind::PermissionDenied => "no permission to read its connections. Run etcdtop as root",
-            _ => "this kernel does not report the bytes of a connection (tcp_diag)",
-        })?;
-        let (accepted, mut others): (Vec<_>, Vec<_>) = sockets.into_iter().partition(|s| self.is_accepted(s));
-        if network.is_some() {
-            // A client on the host can connect to the address of a container.
-            let on_host = read_traffic(None, &ports).unwrap_or_default();
-            others.extend(on_host.into_iter().filter(|s| !s.local.ip().is_loopback()));
-        }
-        let inodes: HashMap<_, _> = others.iter().map(|s| ((s.remote, s.local), s.inode)).collect();
-        self.find_owners(accepted.iter().filter_map(|s| inodes.get(&(s.local, s.remote))).copied().collect());
+        let mut sockets =
+            read_traffic(network.as_deref(), &ports, PortEnd::Local).map_err(|e| explain(&e))?;
+        sockets.retain(|socket| self.is_accepted(socket));
 
-        let mut connections = Vec::new();
-        for socket in accepted {
-            let inode = inodes.get(&(socket.local, socket.remote));
-            let name = match inode.and_then(|inode| self.owners.get(inode)?.as_ref()) {
-                None => ClientName::Address(socket.remote.ip()),
-                // The JSON gateway repeats the calls of its clients. In k3s, this process is the API server
-                // too.
-                Some(ClientName::Process { name, pid, .. })
-                    if *pid == Some(self.process.pid) && name.raw() == "etcd" =>
-                {
-                    continue;
-                }
-                Some(name) => name.clone(),
-            };
-            connections.push((name, socket));
+        let new = sockets.iter().filter(|socket| !self.clients.contains_key(&socket.cookie)).collect_vec();
+        let owners = find_owners(&new, network.as_deref(), &ports).map_err(|e| explain(&e))?;
+        let mut known = std::mem::replace(&mut self.clients, HashMap::with_capacity(sockets.len()));
+        known.extend(owners);
+
+        let mut connections = Vec::with_capacity(sockets.len());
+        for socket in sockets {
+            let name = known.remove(&socket.cookie).unwrap_or(ClientName::Address(socket.remote.ip()));
+            self.clients.insert(socket.cookie, name.clone());
+            if !self.is_json_gateway(&name) {
+                connections.push((name, socket));
+            }
         }
         Ok(connections)
+    }
+
+    /// The JSON gateway of etcd repeats the calls of its clients. In k3s, the process is the API server too.
+    fn is_json_gateway(&self, client: &ClientName) -> bool {
+        let ClientName::Process { name, pid, .. } = client else { return false };
+        *pid == Some(self.process.pid) && name.raw() == "etcd"
     }
 
     fn is_accepted(&self, socket: &SocketTraffic) -> bool {
@@ -77,26 +74,58 @@ impl ConnectionReader {
                 || listener.ip().is_unspecified() && listener.port() == socket.local.port()
         })
     }
+}
 
-    /// The search reads the open files of other processes, so it runs only once for each socket.
-    fn find_owners(&mut self, mut inodes: HashSet<u64>) {
-        self.owners.retain(|inode, _| inodes.remove(inode));
-        if inodes.is_empty() {
-            return;
-        }
-        // A new connection most often belongs to a new process.
-        for process in HostProcess::find(|_| true).iter().rev() {
-            for inode in process.sockets() {
-                if inodes.remove(&inode) {
-                    self.owners.insert(inode, Some(client_name(process)));
-                }
-            }
-            if inodes.is_empty() {
-                return;
-            }
-        }
-        self.owners.extend(inodes.into_iter().map(|inode| (inode, None)));
+fn explain(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => "no permission to read its connections. Run etcdtop as root",
+        _ => "this kernel does not report the bytes of a connection (tcp_diag)",
     }
+}
+
+/// Returns the process at the other end of each of etcd's sockets, by the cookie of that socket.
+/// It reads the open files of other processes, which is slow.
+fn find_owners(
+    accepted: &[&SocketTraffic],
+    network: Option<&Path>,
+    ports: &[u16],
+) -> io::Result<HashMap<[u8; 8], ClientName>> {
+    let mut owners = HashMap::new();
+    let mut sought = find_client_ends(accepted, network, ports)?;
+    if sought.is_empty() {
+        return Ok(owners);
+    }
+    // A new connection most often belongs to a new process.
+    for process in HostProcess::find(|_| true).iter().rev() {
+        for inode in process.sockets() {
+            if let Some(cookie) = sought.remove(&inode) {
+                owners.insert(cookie, client_name(process));
+            }
+        }
+        if sought.is_empty() {
+            break;
+        }
+    }
+    Ok(owners)
+}
+
+/// Returns the inode of each client's socket on this host, with the cookie of etcd's socket.
+fn find_client_ends(
+    accepted: &[&SocketTraffic],
+    network: Option<&Path>,
+    ports: &[u16],
+) -> io::Result<HashMap<u64, [u8; 8]>> {
+    if accepted.is_empty() {
+        return Ok(HashMap::new());
+    }
+    let mut ends = read_traffic(network, ports, PortEnd::Remote)?;
+    if network.is_some() {
+        // A client on the host can connect to the address of a container.
+        let on_host = read_traffic(None, ports, PortEnd::Remote).unwrap_or_default();
+        ends.extend(on_host.into_iter().filter(|end| !end.local.ip().is_loopback()));
+    }
+    let cookies: HashMap<_, _> = accepted.iter().map(|s| ((s.local, s.remote), s.cookie)).collect();
+    Ok(ends.iter().filter_map(|end| Some((end.inode, *cookies.get(&(end.remote, end.local))?))).collect())
 }
 
 /// A program such as etcdctl has ended when the user looks for it. The script that runs it has not.

@@ -1,7 +1,7 @@
 //! Measures how busy the CPUs are, and how long a process waits for one.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::procfs::number_after;
 use crate::host::files::{entries, read_process_file, read_text};
@@ -37,38 +37,18 @@ impl CpuTicks {
     }
 }
 
-/// The counters that are the same for all processes of the host.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct HostCpu {
-    /// A slow disk can delay the counters of a process, so these have their own time.
-    read_at: Instant,
-    pressure: Option<Duration>,
-    ticks: Option<CpuTicks>,
-}
-
-impl HostCpu {
-    pub(super) fn read(proc: &Path) -> Self {
-        let pressure = read_text(proc.join("pressure/cpu"));
-        let pressure = pressure.split_whitespace().find_map(|word| number_after(word, "total="));
-        Self {
-            read_at: Instant::now(),
-            pressure: pressure.map(Duration::from_micros),
-            ticks: CpuTicks::parse(&read_text(proc.join("stat"))),
-        }
-    }
-}
-
-/// Counters of the kernel at one time. Each pair has a part and its whole.
+/// The CPU counters of a process at one time.
 #[derive(Debug)]
 pub(super) struct CpuCounters {
     waiting: Option<Duration>,
-    host: HostCpu,
+    host: Option<CpuTicks>,
+    /// The throttled periods and all periods, of each cgroup with a limit.
     throttled_periods: Vec<(u64, u64)>,
 }
 
 impl CpuCounters {
     /// `process` is a directory in `/proc`, and `limits` are its cgroups that have a limit.
-    pub(crate) fn read(process: &Path, limits: &[(PathBuf, f64)], host: HostCpu) -> Self {
+    pub(crate) fn read(process: &Path, limits: &[(PathBuf, f64)], host: Option<CpuTicks>) -> Self {
         let tasks = entries(&process.join("task")).map(|task| read_process_file(&task, "schedstat"));
         let waiting =
             tasks.filter_map(|stat| stat.split(' ').nth(1)?.parse().ok()).reduce(u64::saturating_add);
@@ -81,14 +61,10 @@ impl CpuCounters {
 
     pub(crate) fn since(&self, before: &Self, span: Duration) -> CpuWait {
         let periods = self.throttled_periods.iter().zip(&before.throttled_periods);
-        let ticks = self.host.ticks.zip(before.host.ticks);
-        let host_span = self.host.read_at.duration_since(before.host.read_at);
         CpuWait {
-            host_busy: ticks.map(|(now, before)| now.busy_since(before)),
             waiting: share_of_time(self.waiting, before.waiting, span),
             throttled: periods.map(|(now, before)| share_of_whole(*now, *before)).reduce(f64::max),
-            steal: ticks.map(|(now, before)| now.stolen_since(before)),
-            pressure: share_of_time(self.host.pressure, before.host.pressure, host_span),
+            steal: self.host.zip(before.host).map(|(now, before)| now.stolen_since(before)),
         }
     }
 }
@@ -97,6 +73,7 @@ fn share_of_time(now: Option<Duration>, before: Option<Duration>, span: Duration
     Some(now?.saturating_sub(before?).div_duration_f64(span).min(1.0))
 }
 
+/// Each pair has a part and its whole.
 #[allow(clippy::cast_precision_loss)] // a share
 fn share_of_whole(now: (u64, u64), before: (u64, u64)) -> f64 {
     (now.0.saturating_sub(before.0) as f64 / now.1.saturating_sub(before.1).max(1) as f64).min(1.0)
@@ -111,24 +88,21 @@ mod tests {
     #[test]
     fn shares_come_from_two_readings() {
         let root = tempfile::tempdir().unwrap();
-        let start = Instant::now();
         let read = |n: u64| {
             for (file, text) in [
                 ("7/task/7/schedstat", format!("5 {n}00000000 9\n")),
                 ("7/task/8/schedstat", format!("5 {n}00000000 9\n")),
-                ("pressure/cpu", format!("some avg10=0.00 total={}\nfull avg10=0.00 total=0\n", n * 600_000)),
-                ("stat", format!("cpu  {} 0 0 0 0 0 0 {n} {n} 0\ncpu0 1 1\n", n * 9)),
                 ("group/cpu.stat", format!("nr_periods {n}0\nnr_throttled {}\n", n * 4)),
             ] {
                 let file = root.path().join(file);
                 fs::create_dir_all(file.parent().unwrap()).unwrap();
                 fs::write(file, text).unwrap();
             }
-            let host = HostCpu { read_at: start + Duration::from_secs(2 * n), ..HostCpu::read(root.path()) };
+            let host = CpuTicks::parse(&format!("cpu  {} 0 0 0 0 0 0 {n} {n} 0\ncpu0 1 1\n", n * 9));
             CpuCounters::read(&root.path().join("7"), &[(root.path().join("group"), 0.5)], host)
         };
         let wait = read(2).since(&read(1), Duration::from_secs(1));
-        assert_eq!(wait.describe(), "etcd 20%, host 30%, steal 10%");
+        assert_eq!(wait.describe(Some(0.3)), "etcd 20%, host 30%, steal 10%");
         assert_eq!(wait.throttled, Some(0.4));
     }
 }

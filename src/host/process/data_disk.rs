@@ -3,13 +3,14 @@
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::Duration;
 
 use itertools::Itertools;
 use rustix::fs::{Dev, StatVfs, major, minor, stat, statvfs};
 
-use super::disks::{DiskCounters, busiest, disks_below, read_counters};
+use super::disks::{DiskCounters, busiest, disks_below};
 use super::procfs::{DB_FILE, HostProcess, MIN_LOAD_INTERVAL, ONE_READING, OpenFile};
+use super::sample::HostSample;
 use crate::host::files::{HostFiles, entries, free_space};
 use crate::model::host::{DataDisk, DiskDevice, HostValue, TIMED_OUT};
 use crate::model::text::shortened;
@@ -17,6 +18,7 @@ use crate::model::{Bytes, UntrustedText};
 use crate::os::mounts::{self, read_mounts};
 
 const NO_DEVICE: &str = "no block device";
+const NO_SIZE: &str = "the file system reports no size";
 
 /// The paths at which etcdtop reaches the data of a member.
 pub(super) struct DataPaths {
@@ -62,19 +64,27 @@ pub(super) struct DiskReader {
     file_system: Option<UntrustedText>,
     /// etcd can use the blocks that ext4 reserves for root, which df does not show as free.
     has_reserve: bool,
-    counters: Option<(Vec<DiskCounters>, Instant)>,
+    /// The counters of its disks, with the uptime of their sample.
+    counters: Option<(Vec<DiskCounters>, Duration)>,
     busy: Option<f64>,
 }
 
 impl DiskReader {
     /// `process` is `None` while etcd does not run. Blocks while the disk hangs.
-    pub fn read(&mut self, paths: DataPaths, process: Option<&HostProcess>) -> HostValue<DataDisk> {
+    pub fn read(
+        &mut self,
+        sample: &HostSample,
+        paths: DataPaths,
+        process: Option<&HostProcess>,
+    ) -> HostValue<DataDisk> {
         let DataPaths { db, wal, directory } = paths;
         if !wal.iter().chain([&db]).all(|path| mounts::is_responding(path)) {
             return Err(TIMED_OUT);
         }
-        let space = statvfs(&db).ok().filter(|space| space.f_blocks > 0);
-        let (space, file) = space.zip(stat(&db).ok()).ok_or("the file system reports no size")?;
+        let (Ok(space), Ok(file)) = (statvfs(&db), stat(&db)) else { return Err(NO_SIZE) };
+        if space.f_blocks == 0 {
+            return Err(NO_SIZE);
+        }
         if self.file_system.is_none() {
             self.find_mount(file.st_dev, process);
         }
@@ -100,15 +110,8 @@ impl DiskReader {
             used: Bytes(space.f_blocks.saturating_sub(space.f_bfree).saturating_mul(space.f_frsize)),
             inode_use: inode_use(&space),
             file_system: self.file_system.clone(),
-            kind: match self.file_system.as_ref().map(UntrustedText::raw) {
-                Some("tmpfs") => Ok("memory"),
-                Some("nfs" | "nfs4" | "cifs" | "ceph") => Ok("network"),
-                // Most virtual disks claim to rotate.
-                _ if disks.iter().any(|disk| disk.is_rotational) => Ok("HDD or virtual"),
-                _ if disks.is_empty() => Err(NO_DEVICE),
-                _ => Ok("SSD"),
-            },
-            busy: self.busy(&host, &disks),
+            kind: disk_kind(self.file_system.as_ref(), &disks),
+            busy: self.busy(sample, &disks),
             disks,
         })
     }
@@ -123,22 +126,42 @@ impl DiskReader {
     }
 
     /// The result is `%util` of iostat, for the busiest of the disks.
-    fn busy(&mut self, host: &HostFiles, disks: &[DiskDevice]) -> HostValue<f64> {
-        if self.counters.as_ref().is_none_or(|(_, at)| at.elapsed() >= MIN_LOAD_INTERVAL) {
-            let now = read_counters(host, disks).filter(|now| !now.is_empty()).ok_or(NO_DEVICE)?;
-            if let Some((before, at)) = &self.counters {
-                self.busy =
-                    busiest(&now, before).map(|disk| disk.busy_time.div_duration_f64(at.elapsed()).min(1.0));
-            }
-            self.counters = Some((now, Instant::now()));
+    fn busy(&mut self, sample: &HostSample, disks: &[DiskDevice]) -> HostValue<f64> {
+        let now = sample.counters_of(disks).unwrap_or_default();
+        if now.is_empty() {
+            return Err(NO_DEVICE);
         }
+        if let Some((before, uptime_before)) = &self.counters {
+            let span = sample.uptime.saturating_sub(*uptime_before);
+            if span < MIN_LOAD_INTERVAL {
+                return self.busy.ok_or(ONE_READING);
+            }
+            self.busy = busiest(&now, before).map(|disk| disk.busy_time.div_duration_f64(span).min(1.0));
+        }
+        self.counters = Some((now, sample.uptime));
         self.busy.ok_or(ONE_READING)
     }
 }
 
+fn disk_kind(file_system: Option<&UntrustedText>, disks: &[DiskDevice]) -> HostValue<&'static str> {
+    match file_system.map(UntrustedText::raw) {
+        Some("tmpfs") => return Ok("memory"),
+        Some("nfs" | "nfs4" | "cifs" | "ceph") => return Ok("network"),
+        _ => {}
+    }
+    if disks.is_empty() {
+        return Err(NO_DEVICE);
+    }
+    // Most virtual disks claim to rotate.
+    if disks.iter().any(|disk| disk.is_rotational) { Ok("HDD or virtual") } else { Ok("SSD") }
+}
+
 #[allow(clippy::cast_precision_loss)] // a share
 fn inode_use(space: &StatVfs) -> Option<f64> {
-    (space.f_files > 0).then(|| 1.0 - space.f_favail as f64 / space.f_files as f64)
+    if space.f_files == 0 {
+        return None;
+    }
+    Some(1.0 - space.f_favail as f64 / space.f_files as f64)
 }
 
 fn device_number(device: Dev) -> String {
@@ -172,7 +195,8 @@ mod tests {
             fs::write(&file, std::iter::repeat_with(|| fastrand::u8(..)).take(mib << 20).collect_vec())
                 .unwrap();
         }
-        let disk = DiskReader::default().read(DataPaths::from_directories(data.path(), None), None).unwrap();
+        let paths = DataPaths::from_directories(data.path(), None);
+        let disk = DiskReader::default().read(&HostSample::default(), paths, None).unwrap();
         let mib = |bytes: Option<Bytes>| bytes.map(|bytes| bytes.0 >> 20);
         assert_eq!((mib(disk.db_bytes), mib(disk.wal_bytes), disk.wal_free), (Some(1), Some(4), None));
     }

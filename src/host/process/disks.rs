@@ -1,5 +1,6 @@
-//! The disks below a file system, and their counters in `/sys`.
+//! The disks below a file system, and their counters.
 
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -37,7 +38,7 @@ fn whole_disks(device: &Path) -> Vec<DiskDevice> {
     }]
 }
 
-/// The totals of a disk since the boot (`Documentation/block/stat.rst`).
+/// The totals of a disk since the boot (`Documentation/admin-guide/iostats.rst`).
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DiskCounters {
     pub bytes_read: u64,
@@ -48,9 +49,9 @@ pub(super) struct DiskCounters {
 }
 
 impl DiskCounters {
-    pub fn read(host: &HostFiles, disk: &DiskDevice) -> Option<Self> {
-        let text = read_text(directory(host, &disk.number).join("stat"));
-        let fields: Vec<u64> = text.split_whitespace().map_while(|field| field.parse().ok()).collect();
+    /// `words` are those after the name of the disk.
+    fn parse<'a>(words: impl Iterator<Item = &'a str>) -> Option<Self> {
+        let fields: Vec<u64> = words.map_while(|field| field.parse().ok()).collect();
         let &[_, _, read, _, writes, _, written, write_ms, _, busy_ms, ..] = &fields[..] else { return None };
         Some(Self {
             bytes_read: read.saturating_mul(SECTOR),
@@ -72,9 +73,18 @@ impl DiskCounters {
     }
 }
 
-/// Returns the counters of each disk, or `None` if one cannot be read.
-pub(super) fn read_counters(host: &HostFiles, disks: &[DiskDevice]) -> Option<Vec<DiskCounters>> {
-    disks.iter().map(|disk| DiskCounters::read(host, disk)).collect()
+/// Returns the counters of each device in the text of `/proc/diskstats`. The key is `MAJOR:MINOR`.
+pub(super) fn parse_disk_stats(text: &str) -> HashMap<String, DiskCounters> {
+    let mut disks = HashMap::new();
+    for line in text.lines() {
+        let mut words = line.split_whitespace();
+        if let Some((major, minor, _name)) = words.next_tuple()
+            && let Some(counters) = DiskCounters::parse(words)
+        {
+            disks.insert(format!("{major}:{minor}"), counters);
+        }
+    }
+    disks
 }
 
 /// Returns the increase of the disk that was busy for the longest time. A sum would count a mirror twice.
@@ -89,6 +99,15 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
+
+    #[test]
+    fn counters_are_found_by_the_number_of_the_disk() {
+        let disks =
+            parse_disk_stats(" 254       0 vda 1 2 3 4 5 6 7 8 9 10 11 0 0 0 0\n   7       0 loop0\n");
+        let vda = disks["254:0"];
+        assert_eq!((vda.bytes_read, vda.writes, vda.bytes_written), (3 * 512, 5, 7 * 512));
+        assert_eq!((vda.write_time.as_millis(), vda.busy_time.as_millis(), disks.len()), (8, 10, 1));
+    }
 
     #[test]
     fn partition_and_logical_volume_lead_to_their_whole_disks() {

@@ -25,6 +25,7 @@ pub(super) const DB_FILE: &str = "/member/snap/db";
 /// The counters of the kernel are too coarse for a share of a shorter time.
 pub(super) const MIN_LOAD_INTERVAL: Duration = Duration::from_millis(900);
 pub(super) const ONE_READING: &str = "needs two samples";
+pub(super) const NOT_IN_PROC: &str = "/proc does not show it";
 
 /// A process that was running when it was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,6 +71,11 @@ pub(crate) fn is_server_name(name: &str) -> bool {
 /// Returns the first number in the line that starts with `label`.
 pub(super) fn number_after<T: std::str::FromStr>(text: &str, label: &str) -> Option<T> {
     text.lines().find_map(|line| line.strip_prefix(label))?.split_whitespace().next()?.parse().ok()
+}
+
+/// Returns a size in `/proc/PID/status`, which has it in KiB.
+pub(super) fn status_bytes(status: &str, label: &str) -> Option<u64> {
+    Some(number_after::<u64>(status, label)? << 10)
 }
 
 impl HostProcess {

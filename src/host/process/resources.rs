@@ -4,36 +4,22 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use procfs_core::{FromRead, Meminfo};
-
 use super::cgroup::{CGROUP_ROOT, cpu_limits, memory_limit};
-use super::cpu::{CpuCounters, HostCpu};
+use super::cpu::CpuCounters;
 use super::data_disk::{DataPaths, DiskReader};
-use super::procfs::{HostProcess, MIN_LOAD_INTERVAL, ONE_READING, number_after};
+use super::procfs::{HostProcess, MIN_LOAD_INTERVAL, NOT_IN_PROC, ONE_READING, status_bytes};
+use super::sample::HostSample;
 use super::search::{MemberProcess, PROTECTED, find_api_server};
 use crate::host::settings::reader::parse_flags;
 use crate::host::settings::setup::EtcdSetup;
 use crate::model::host::settings::MemberSettings;
-use crate::model::host::{CpuWait, DataDisk, FileUse, HostMemory, HostValue, MemberHost, StorageFlags};
+use crate::model::host::{CpuWait, DataDisk, EtcdMemory, FileUse, HostValue, MemberHost, StorageFlags};
 use crate::model::{Bytes, UntrustedText};
 
 /// While no API server is known, the search is repeated at this interval, because it reads all of `/proc`.
 const API_SERVER_INTERVAL: Duration = Duration::from_secs(300);
 /// The config file and the addresses of the host can change while etcd runs.
 const SETTINGS_INTERVAL: Duration = Duration::from_secs(60);
-
-/// One reading of the CPUs and the memory of the host. All its members share it.
-#[derive(Debug)]
-pub struct HostSample {
-    cpu: HostCpu,
-    memory: Option<Meminfo>,
-}
-
-impl HostSample {
-    pub fn read() -> Self {
-        Self { cpu: HostCpu::read(Path::new("/proc")), memory: Meminfo::from_file("/proc/meminfo").ok() }
-    }
-}
 
 /// Reads the values of one process repeatedly. The load of its disk needs two readings.
 #[derive(Debug)]
@@ -72,16 +58,16 @@ impl ValueReader {
     }
 
     /// Blocks while the disk of etcd hangs.
-    pub fn read(&mut self, host: &HostSample) -> MemberHost {
+    pub fn read(&mut self, sample: &HostSample) -> MemberHost {
         let cgroups = self.process.read("cgroup");
         let cpu_limits = cpu_limits(&cgroups, Path::new(CGROUP_ROOT));
         MemberHost {
             pid: self.process.pid,
             state: self.process.state(),
-            disk: self.disk(),
-            memory: memory(&self.process, host).ok_or("/proc does not show it"),
+            disk: self.disk(sample),
+            memory: memory(&self.process).ok_or(NOT_IN_PROC),
             memory_limit: memory_limit(&cgroups, Path::new(CGROUP_ROOT)),
-            cpu_wait: self.cpu_wait(cpu_limits.as_deref().unwrap_or_default(), host.cpu),
+            cpu_wait: self.cpu_wait(cpu_limits.as_deref().unwrap_or_default(), sample),
             cpu_limit: cpu_limits.map(|limits| limits.iter().map(|(_, cores)| *cores).reduce(f64::min)),
             files: file_use(&self.process),
             flags: self.flags.clone(),
@@ -97,19 +83,19 @@ impl ValueReader {
         self.settings.as_ref().map(|(settings, _)| Arc::clone(settings))
     }
 
-    fn disk(&mut self) -> HostValue<DataDisk> {
+    fn disk(&mut self, sample: &HostSample) -> HostValue<DataDisk> {
         let paths = match &self.setup {
             Some(setup) => {
                 setup.path("data-dir").map(|data| DataPaths::from_directories(&data, setup.path("wal-dir")))
             }
             None => DataPaths::from_process(&self.process),
         };
-        self.disk.read(paths.ok_or("etcd has no open database file")?, Some(&self.process))
+        self.disk.read(sample, paths.ok_or("etcd has no open database file")?, Some(&self.process))
     }
 
-    fn cpu_wait(&mut self, limits: &[(PathBuf, f64)], host: HostCpu) -> HostValue<CpuWait> {
+    fn cpu_wait(&mut self, limits: &[(PathBuf, f64)], sample: &HostSample) -> HostValue<CpuWait> {
         if self.cpu_counters.as_ref().is_none_or(|(_, at)| at.elapsed() >= MIN_LOAD_INTERVAL) {
-            let now = CpuCounters::read(&self.process.directory, limits, host);
+            let now = CpuCounters::read(&self.process.directory, limits, sample.cpu);
             if let Some((before, at)) = &self.cpu_counters {
                 self.cpu_wait = Ok(now.since(before, at.elapsed()));
             }
@@ -122,8 +108,11 @@ impl ValueReader {
         if self.setup.is_some() {
             return Err(PROTECTED);
         }
-        let is_due = self.searched_at.elapsed() >= API_SERVER_INTERVAL;
-        if self.api_server.as_ref().map_or(is_due, |server| !server.is_running()) {
+        let needs_search = match &self.api_server {
+            Some(server) => !server.is_running(),
+            None => self.searched_at.elapsed() >= API_SERVER_INTERVAL,
+        };
+        if needs_search {
             self.api_server = find_api_server(&self.process);
             self.searched_at = Instant::now();
         }
@@ -142,14 +131,11 @@ fn short(value: &str) -> UntrustedText {
     UntrustedText::new(value.chars().take(32).collect::<String>())
 }
 
-fn memory(process: &HostProcess, host: &HostSample) -> Option<HostMemory> {
-    let host = host.memory.as_ref()?;
+fn memory(process: &HostProcess) -> Option<EtcdMemory> {
     let status = process.read("status");
-    Some(HostMemory {
-        total: Bytes(host.mem_total),
-        available: Bytes(host.mem_available?),
-        anonymous: Bytes(number_after::<u64>(&status, "RssAnon:")? << 10),
-        swapped: Bytes(number_after::<u64>(&status, "VmSwap:").unwrap_or(0) << 10),
+    Some(EtcdMemory {
+        anonymous: Bytes(status_bytes(&status, "RssAnon:")?),
+        swapped: Bytes(status_bytes(&status, "VmSwap:").unwrap_or(0)),
     })
 }
 

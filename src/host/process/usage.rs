@@ -1,32 +1,47 @@
-//! Measures what the services, pods, containers and programs of this host use.
+//! Adds the process table to a sample of the host: what each service, pod, container and program uses.
+//!
+//! Each process belongs to one consumer. The first match decides:
+//! 1. the etcd of a member;
+//! 2. its pod, container or service, unless that also has etcdtop, or etcd beside other programs;
+//! 3. the kernel, or this etcdtop;
+//! 4. all other processes with its name.
+//!
+//! | value | from the cgroup of the consumer | if no cgroup counts it |
+//! |---|---|---|
+//! | CPU | its CPU time, which includes processes that no reading has seen | the sum of its processes |
+//! | memory | anonymous plus shared memory | the sum of anonymous memory, plus the largest shared memory |
+//! | disk | the bytes on the disks of etcd | the sum of its processes, on all disks |
+//!
+//! The memory of etcd is always the anonymous memory of its process. Rates are the average of the last 30 s.
+//!
+//! Example: postgres runs from a login, with ten processes. Each has 1 MiB of its own, and maps the same
+//! 800 MiB of buffers. The consumer `program postgres` uses 810 MiB.
 
+mod cgroups;
 mod groups;
 mod processes;
 
-use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
-use std::path::{Path, PathBuf};
+use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::path::Path;
 use std::time::Duration;
 
 use itertools::Itertools;
-use procfs_core::{FromRead, Meminfo, parse_pressure_record};
 
+use self::cgroups::{GroupTable, GroupUsage};
 use self::groups::ProcessGroup;
 use self::processes::{ProcessSample, ProcessTable, Work, read_processes};
-use super::cgroup::{CGROUP_ROOT, anonymous_memory, disk_bytes, own_limits};
-use super::cpu::CpuTicks;
 use super::data_disk::{DataPaths, DiskReader};
-use super::disks::{DiskCounters, busiest, read_counters};
+use super::disks::{DiskCounters, busiest};
 use super::kernel_log::KernelLog;
+use super::sample::HostSample;
 use crate::host::files::{HostFiles, read_text};
 use crate::model::Bytes;
 use crate::model::host::DiskDevice;
 use crate::model::host::usage::{
-    BytesWritten, Consumer, ConsumerName, DiskRates, DiskTraffic, HostUsage, KernelMessage, Pressure,
+    BytesWritten, Consumer, ConsumerName, DiskRates, DiskTraffic, HostUsage, KernelMessage,
 };
 use crate::model::metrics::NOW;
 
-/// A limit can change, and the kubelet creates the directory with the name of a pod after its cgroup.
-const MAX_DETAILS_AGE: Duration = Duration::from_secs(30);
 /// etcdtop starts this child as `/proc/self/exe`.
 const MOUNT_PROBE: &str = "exe";
 const MAX_KERNEL_MESSAGES: usize = 20;
@@ -50,363 +65,370 @@ const ESSENTIAL_PROGRAMS: [&str; 16] = [
     "tmux",
 ];
 
-/// The work of a consumer, with its process id. The id is `None` for the counters of a cgroup.
-type WorkItem = (ConsumerName, Option<u32>, Work);
-
-/// The totals of the host at one time, and the work since the reading before.
+/// What one process or one cgroup has done between two readings.
 #[derive(Debug)]
-struct UsageSample {
+struct WorkItem {
+    consumer: ConsumerName,
+    /// `None` for a cgroup.
+    pid: Option<u32>,
+    work: Work,
+}
+
+#[derive(Debug)]
+struct TableReading {
     uptime: Duration,
-    cpu: Option<CpuTicks>,
     disks: Option<Vec<DiskCounters>>,
+    /// The work since the reading before.
     work: Vec<WorkItem>,
 }
 
+/// Reads all processes repeatedly. Rates need two readings.
 #[derive(Debug)]
-struct GroupDetails {
-    name: ConsumerName,
-    cpu_limit: Option<f64>,
-    memory_limit: Option<Bytes>,
-}
-
-/// Reads all processes repeatedly. Rates need two readings, and cover the same time as the signals.
-#[derive(Debug)]
-pub struct UsageReader {
+pub struct ConsumerReader {
     host: HostFiles,
     disks: Vec<DiskDevice>,
     stopped_disk: DiskReader,
     processes: ProcessTable,
-    details: HashMap<ProcessGroup, GroupDetails>,
-    details_read_at: Duration,
-    /// The bytes of each group on `disks`, if its cgroup counts them.
-    group_bytes: HashMap<ProcessGroup, Work>,
+    groups: GroupTable,
     /// A consumer stays in this set after its processes have exited.
     essential: HashSet<ConsumerName>,
-    samples: VecDeque<UsageSample>,
-    kernel: Option<(KernelLog, VecDeque<KernelMessage>)>,
+    /// The readings within [`NOW`], or else the last two.
+    readings: VecDeque<TableReading>,
+    kernel_log: Option<KernelLog>,
+    kernel_messages: Vec<KernelMessage>,
 }
 
-impl UsageReader {
+impl ConsumerReader {
     pub fn new(host: HostFiles) -> Self {
         Self {
-            kernel: KernelLog::open(&host).map(|log| (log, VecDeque::new())),
+            kernel_log: KernelLog::open(&host),
+            kernel_messages: Vec::new(),
             host,
             disks: Vec::new(),
             stopped_disk: DiskReader::default(),
             processes: ProcessTable::new(),
-            details: HashMap::new(),
-            details_read_at: Duration::ZERO,
-            group_bytes: HashMap::new(),
+            groups: GroupTable::default(),
             essential: HashSet::new(),
-            samples: VecDeque::new(),
+            readings: VecDeque::new(),
         }
     }
 
     /// `members` are the ids of the etcd processes, and `disks` hold their data.
     /// Without disks, as while etcd restarts, the previous ones stay.
-    pub fn read(&mut self, members: &[u32], disks: &[DiskDevice]) -> HostUsage {
+    pub fn read(&mut self, sample: &HostSample, members: &[u32], disks: &[DiskDevice]) -> HostUsage {
         if !disks.is_empty() && disks != self.disks {
             self.disks = disks.to_vec();
-            self.group_bytes.clear();
-            self.samples.clear();
+            self.groups.forget_disks();
+            self.readings.clear();
         }
-        let uptime = self.uptime();
         self.processes = read_processes(&self.host.path("/proc"), std::mem::take(&mut self.processes));
-        self.split_mixed_groups(members);
-        self.read_details(members, uptime);
-        let (mut consumers, work) = self.split_work(members, uptime);
-        let cpu = CpuTicks::parse(&self.read_kernel_file("stat"));
-        self.samples.push_back(UsageSample {
-            uptime,
-            cpu,
-            disks: read_counters(&self.host, &self.disks),
-            work,
-        });
-        while self.samples.len() > 2 && uptime.saturating_sub(self.samples[0].uptime) > NOW {
-            self.samples.pop_front();
+        self.read_groups(members, sample.uptime);
+        self.remember_essential(members);
+        self.add_reading(sample, members);
+        HostUsage {
+            consumers: self.consumers(members, sample.uptime),
+            span: self.span(),
+            blind_spot: self.blind_spot(),
+            disk: self.disk_traffic(),
+            stopped_disk: None,
+            totals: sample.totals,
+            kernel_messages: self.read_kernel_messages(),
         }
-        let mut usage = self.read_totals();
-        self.add_rates(&mut consumers, &mut usage);
-        for (name, consumer) in consumers {
-            usage.consumers.push(Consumer { is_essential: self.essential.contains(&name), ..consumer });
-        }
-        usage
     }
 
     /// Like [`Self::read`], for a member that serves no client. It also reads the disk of its data directory.
-    pub fn read_with_directory(&mut self, members: &[u32], data_dir: &Path) -> HostUsage {
-        let disk = self.stopped_disk.read(DataPaths::from_directories(data_dir, None), None).ok();
-        let usage = self.read(members, disk.as_ref().map_or(&[], |disk| &disk.disks));
-        HostUsage { stopped_disk: disk, ..usage }
+    pub fn read_with_directory(
+        &mut self,
+        sample: &HostSample,
+        members: &[u32],
+        data_dir: &Path,
+    ) -> HostUsage {
+        let paths = DataPaths::from_directories(data_dir, None);
+        let Ok(disk) = self.stopped_disk.read(sample, paths, None) else {
+            return self.read(sample, members, &[]);
+        };
+        let usage = self.read(sample, members, &disk.disks);
+        HostUsage { stopped_disk: Some(disk), ..usage }
     }
 
-    fn read_kernel_file(&self, name: &str) -> String {
-        read_text(self.host.path("/proc").join(name))
+    fn read_groups(&mut self, members: &[u32], uptime: Duration) {
+        for mixed in self.mixed_groups(members) {
+            self.groups.remove(&mixed);
+            for process in self.processes.values_mut() {
+                process.group.take_if(|group| *group == mixed);
+            }
+        }
+        self.groups.read(&self.host, &self.processes, &self.disks, uptime);
+        for process in self.processes.values() {
+            if is_member(process, members)
+                && let Some(group) = &process.group
+            {
+                self.groups.rename(group, ConsumerName::Etcd(process.pid));
+            }
+        }
     }
 
-    fn cgroup_root(&self) -> PathBuf {
-        self.host.path(CGROUP_ROOT)
-    }
-
-    /// Unlike the wall clock, this time is never set.
-    fn uptime(&self) -> Duration {
-        let seconds = self.read_kernel_file("uptime").split(' ').next().and_then(|text| text.parse().ok());
-        Duration::try_from_secs_f64(seconds.unwrap_or(0.0)).unwrap_or_default()
-    }
-
-    /// Lists the processes of a group by name if the group has etcdtop, or etcd beside other programs.
-    /// The first happens in a container, and the second with k0s.
-    fn split_mixed_groups(&mut self, members: &[u32]) {
-        let mut mixed = Vec::from_iter(ProcessGroup::find(&self.read_kernel_file("self/cgroup")));
-        for group in members
-            .iter()
-            .filter_map(|pid| self.processes.get(pid).filter(|p| p.name == "etcd")?.group.as_ref())
-        {
-            let own =
-                self.processes.values().filter(|p| p.group.as_ref() == Some(group) && p.name != "pause");
-            if own.count() > 1 {
+    /// Returns the group of etcdtop, and each group that has a member beside other programs.
+    /// etcdtop has a group in a container, and k0s runs etcd in its own service.
+    fn mixed_groups(&self, members: &[u32]) -> Vec<ProcessGroup> {
+        let own_cgroups = read_text(self.host.path("/proc/self/cgroup"));
+        let mut mixed = Vec::from_iter(ProcessGroup::find(&own_cgroups));
+        for member in self.processes.values().filter(|process| is_member(process, members)) {
+            let Some(group) = &member.group else { continue };
+            let mut in_group = self.processes.values().filter(|process| process.group == member.group);
+            // Each pod has a process `pause`.
+            if in_group.any(|process| process.pid != member.pid && process.name != "pause") {
                 mixed.push(group.clone());
             }
         }
-        self.details.retain(|group, _| !mixed.contains(group));
-        for process in self.processes.values_mut() {
-            process.group.take_if(|group| mixed.contains(group));
-        }
+        mixed
     }
 
-    fn read_details(&mut self, members: &[u32], uptime: Duration) {
-        if uptime.saturating_sub(self.details_read_at) > MAX_DETAILS_AGE {
-            self.details.clear();
-            self.details_read_at = uptime;
+    fn consumer_of(&self, process: &ProcessSample, members: &[u32]) -> ConsumerName {
+        if is_member(process, members) {
+            return ConsumerName::Etcd(process.pid);
         }
-        let root = self.cgroup_root();
-        for (pid, process) in &self.processes {
-            let Some(group) = &process.group else { continue };
-            if !self.details.contains_key(group) {
-                let (cpu_limit, memory_limit) = own_limits(&group.cgroups, &root);
-                let name = group.resolve_name(&self.host);
-                self.details.insert(group.clone(), GroupDetails { name, cpu_limit, memory_limit });
+        if let Some(group) = self.groups.of(process) {
+            return group.details.name.clone();
+        }
+        if process.is_kernel {
+            return ConsumerName::Kernel;
+        }
+        if is_this_etcdtop(process) {
+            return ConsumerName::Etcdtop;
+        }
+        ConsumerName::Process(process.name.as_str().into())
+    }
+
+    fn remember_essential(&mut self, members: &[u32]) {
+        for process in self.processes.values() {
+            let name = self.consumer_of(process, members);
+            if is_essential_program(process) || can_be_system_pod(&name) {
+                self.essential.insert(name);
             }
-            if is_member(*pid, process, members)
-                && let Some(details) = self.details.get_mut(group)
-            {
-                details.name = ConsumerName::Etcd(*pid);
+        }
+    }
+
+    fn add_reading(&mut self, sample: &HostSample, members: &[u32]) {
+        let uptime = sample.uptime;
+        let work = self.new_work(members);
+        self.readings.push_back(TableReading { uptime, disks: sample.counters_of(&self.disks), work });
+        while self.readings.len() > 2 && uptime.saturating_sub(self.readings[0].uptime) > NOW {
+            self.readings.pop_front();
+        }
+    }
+
+    /// Returns all work since the previous reading. What a cgroup counts is left out of its processes.
+    fn new_work(&self, members: &[u32]) -> Vec<WorkItem> {
+        let mut items = Vec::new();
+        for group in self.groups.iter() {
+            let work = group.new_work();
+            if work != Work::NONE {
+                items.push(WorkItem { consumer: group.details.name.clone(), pid: None, work });
             }
         }
-    }
-
-    /// Returns the consumers that have a process now, without rates, and all work since the last reading.
-    fn split_work(
-        &mut self,
-        members: &[u32],
-        uptime: Duration,
-    ) -> (BTreeMap<ConsumerName, Consumer>, Vec<WorkItem>) {
-        let mut work = self.read_group_bytes();
-        let mut consumers = BTreeMap::new();
-        for (name, own) in
-            self.processes.iter().into_group_map_by(|(pid, process)| self.name_of(**pid, process, members))
-        {
-            let consumer = self.describe(name.clone(), &own, uptime);
-            for (pid, process) in own {
-                let ticks = process.increase.ticks;
-                let increase =
-                    if consumer.is_per_disk { Work { ticks, ..Work::default() } } else { process.increase };
-                if increase != Work::default() {
-                    work.push((name.clone(), Some(*pid), increase));
-                }
-                if is_essential(process, &name) {
-                    self.essential.insert(name.clone());
-                }
+        for process in self.processes.values() {
+            let group = self.groups.of(process);
+            let mut work = process.increase;
+            if group.is_some_and(GroupUsage::is_per_disk) {
+                work.bytes_read = 0;
+                work.bytes_written = 0;
             }
-            consumers.insert(name, consumer);
-        }
-        (consumers, work)
-    }
-
-    fn name_of(&self, pid: u32, process: &ProcessSample, members: &[u32]) -> ConsumerName {
-        let own_pid = std::process::id();
-        match process.group.as_ref().and_then(|group| self.details.get(group)) {
-            _ if is_member(pid, process, members) => ConsumerName::Etcd(pid),
-            Some(details) => details.name.clone(),
-            None if process.is_kernel => ConsumerName::Kernel,
-            None if pid == own_pid || process.parent == own_pid && process.name == MOUNT_PROBE => {
-                ConsumerName::Etcdtop
-            }
-            None => ConsumerName::Process(process.name.as_str().into()),
-        }
-    }
-
-    /// Returns a consumer without its rates.
-    fn describe(&self, name: ConsumerName, own: &[(&u32, &ProcessSample)], uptime: Duration) -> Consumer {
-        let mut processes = own.iter().map(|(_, process)| process);
-        let group = processes.clone().find_map(|process| process.group.as_ref());
-        let details = group.and_then(|group| self.details.get(group));
-        let is_per_disk = group.is_some_and(|group| self.group_bytes.contains_key(group));
-        let memory = match group {
-            // Processes that were forked share their memory.
-            Some(group) if own.len() > 1 => anonymous_memory(&group.cgroups, &self.cgroup_root()),
-            _ => None,
-        };
-        let written = processes.clone().map(|process| BytesWritten {
-            bytes: Bytes(process.bytes_written()),
-            age: uptime.saturating_sub(process.start_time()),
-        });
-        Consumer {
-            pid: own.iter().map(|(pid, _)| **pid).exactly_one().ok(),
-            written: written.max_by_key(|written| written.bytes),
-            memory: memory.unwrap_or_else(|| Bytes(processes.clone().map(|process| process.memory).sum())),
-            disk: (is_per_disk || processes.any(|process| process.has_disk_counters))
-                .then(DiskRates::default),
-            is_per_disk,
-            cpu_limit: details.and_then(|details| details.cpu_limit),
-            memory_limit: details.and_then(|details| details.memory_limit),
-            ..idle_consumer(name)
-        }
-    }
-
-    /// Returns the bytes since the last reading, of each group whose cgroup tells the disks apart.
-    fn read_group_bytes(&mut self) -> Vec<WorkItem> {
-        let before = std::mem::take(&mut self.group_bytes);
-        let root = self.cgroup_root();
-        let mut work = Vec::new();
-        for (group, details) in &self.details {
-            let Some((bytes_read, bytes_written)) = disk_bytes(&group.cgroups, &root, &self.disks) else {
+            if work == Work::NONE {
                 continue;
-            };
-            let total = Work { ticks: 0, bytes_read, bytes_written };
-            self.group_bytes.insert(group.clone(), total);
-            // A job that has started since the last reading has a new cgroup.
-            let is_new = || self.processes.values().all(|p| p.is_new || p.group.as_ref() != Some(group));
-            let increase = match before.get(group) {
-                Some(before) => total.since(*before),
-                None if is_new() => total,
-                None => continue,
-            };
-            if increase != Work::default() {
-                work.push((details.name.clone(), None, increase));
             }
+            // The item stays without its ticks, because it shows which process is active.
+            if group.is_some_and(|group| group.new_ticks.is_some()) {
+                work.ticks = 0;
+            }
+            items.push(WorkItem {
+                consumer: self.consumer_of(process, members),
+                pid: Some(process.pid),
+                work,
+            });
         }
-        work
+        items
     }
 
-    /// Also adds the consumers that have worked in the last 30 s, and have no process now.
-    fn add_rates(&self, consumers: &mut BTreeMap<ConsumerName, Consumer>, usage: &mut HostUsage) {
-        let (Some(first), Some(last)) = (self.samples.front(), self.samples.back()) else { return };
-        let span = last.uptime.saturating_sub(first.uptime);
-        usage.span = span;
-        if span.is_zero() {
+    /// Returns the time that the rates cover.
+    fn span(&self) -> Duration {
+        match (self.readings.front(), self.readings.back()) {
+            (Some(first), Some(last)) => last.uptime.saturating_sub(first.uptime),
+            _ => Duration::ZERO,
+        }
+    }
+
+    /// Returns the consumers that have a process now, or have worked in the last 30 s.
+    fn consumers(&self, members: &[u32], uptime: Duration) -> Vec<Consumer> {
+        let mut consumers = BTreeMap::new();
+        for (name, processes) in self.processes.values().into_group_map_by(|p| self.consumer_of(p, members)) {
+            consumers.insert(name.clone(), self.running_consumer(name, &processes, uptime));
+        }
+        if self.span().is_zero() {
             for consumer in consumers.values_mut() {
                 consumer.disk = None;
             }
-            return;
+        } else {
+            self.add_rates(&mut consumers);
         }
-        let items = self.samples.iter().skip(1).flat_map(|sample| &sample.work);
-        let items = items.into_group_map_by(|(name, ..)| name);
-        for name in items.keys() {
-            consumers.entry((*name).clone()).or_insert_with(|| Consumer {
-                disk: Some(DiskRates::default()),
-                ..idle_consumer((*name).clone())
-            });
+        consumers.into_values().collect()
+    }
+
+    /// Returns a consumer without its rates.
+    fn running_consumer(
+        &self,
+        name: ConsumerName,
+        processes: &[&ProcessSample],
+        uptime: Duration,
+    ) -> Consumer {
+        let group = processes.iter().find_map(|process| self.groups.of(process));
+        let mut consumer = self.idle_consumer(name);
+        consumer.memory = memory_of(&consumer.name, group, processes);
+        if let [only] = processes {
+            consumer.pid = Some(only.pid);
         }
-        for consumer in consumers.values_mut() {
-            let own = items.get(&consumer.name).map_or(&[][..], Vec::as_slice);
-            let mut sum = Work::default();
-            for (_, _, work) in own {
-                sum += *work;
-            }
-            consumer.cores = Some(Duration::from_millis(sum.ticks.saturating_mul(10)).div_duration_f64(span));
-            consumer.disk = consumer.disk.and(Some(rates(sum.bytes_read, sum.bytes_written, span)));
-            if let Ok(active) = own.iter().filter_map(|(_, pid, _)| *pid).all_equal_value() {
-                consumer.pid = self.processes.contains_key(&active).then_some(active);
-            }
+        if let Some(writer) = processes.iter().max_by_key(|process| process.bytes_written()) {
+            let age = uptime.saturating_sub(writer.start_time());
+            consumer.written = Some(BytesWritten { bytes: Bytes(writer.bytes_written()), age });
         }
-        usage.cpu_busy = last.cpu.zip(first.cpu).map(|(now, before)| now.busy_since(before));
-        if let (Some(now), Some(before)) = (&last.disks, &first.disks) {
-            usage.disk = busiest(now, before).map(|disk| DiskTraffic {
-                rates: rates(disk.bytes_read, disk.bytes_written, span),
-                write_time: disk.write_time.checked_div(disk.writes.try_into().unwrap_or(u32::MAX)),
-            });
+        if let Some(group) = group {
+            consumer.is_per_disk = group.is_per_disk();
+            consumer.cpu_limit = group.details.cpu_limit;
+            consumer.memory_limit = group.details.memory_limit;
+        }
+        if !processes.iter().any(|process| self.is_disk_counted(process)) {
+            consumer.disk = None;
+        }
+        consumer
+    }
+
+    fn idle_consumer(&self, name: ConsumerName) -> Consumer {
+        Consumer {
+            is_essential: self.essential.contains(&name),
+            name,
+            pid: None,
+            disk: Some(DiskRates::default()),
+            is_per_disk: false,
+            cores: None,
+            written: None,
+            cpu_limit: None,
+            memory: Bytes(0),
+            memory_limit: None,
         }
     }
 
-    fn read_totals(&mut self) -> HostUsage {
-        let pressure = |resource: &str| {
-            let text = self.read_kernel_file(&format!("pressure/{resource}"));
-            Some(f64::from(parse_pressure_record(text.lines().next()?).ok()?.avg10) / 100.0)
-        };
-        let mut usage = HostUsage {
-            blind_spot: self.blind_spot(),
-            core_count: self.samples.back().and_then(|sample| sample.cpu).map_or(0, |cpu| cpu.core_count),
-            pressure: Pressure { io: pressure("io"), cpu: pressure("cpu"), memory: pressure("memory") },
-            ..HostUsage::default()
-        };
-        if let Ok(memory) = Meminfo::from_read(self.read_kernel_file("meminfo").as_bytes()) {
-            usage.memory_total = Bytes(memory.mem_total);
-            usage.memory_available = Bytes(memory.mem_available.unwrap_or(memory.mem_free));
-            let swap_used = Bytes(memory.swap_total.saturating_sub(memory.swap_free));
-            usage.swap_used = (memory.swap_total > 0).then_some(swap_used);
+    /// Also adds the consumers that have worked, and have no process now.
+    fn add_rates(&self, consumers: &mut BTreeMap<ConsumerName, Consumer>) {
+        // The work in the first reading was done before the span.
+        let items = self.readings.iter().skip(1).flat_map(|reading| &reading.work);
+        let items_by_consumer = items.into_group_map_by(|item| &item.consumer);
+        for &name in items_by_consumer.keys() {
+            consumers.entry(name.clone()).or_insert_with(|| self.idle_consumer(name.clone()));
         }
-        if let Some((log, messages)) = &mut self.kernel {
-            messages.extend(log.read_problems());
-            messages.drain(..messages.len().saturating_sub(MAX_KERNEL_MESSAGES));
-            usage.kernel_messages = Some(messages.iter().cloned().collect());
+        for consumer in consumers.values_mut() {
+            let items = items_by_consumer.get(&consumer.name).map(Vec::as_slice).unwrap_or_default();
+            self.set_rates(consumer, items);
         }
-        usage
+    }
+
+    fn set_rates(&self, consumer: &mut Consumer, items: &[&WorkItem]) {
+        let mut sum = Work::NONE;
+        for item in items {
+            sum += item.work;
+        }
+        consumer.cores = Some(sum.cpu_time().div_duration_f64(self.span()));
+        if consumer.disk.is_some() {
+            consumer.disk = Some(rates(sum.bytes_read, sum.bytes_written, self.span()));
+        }
+        // If only one process has worked, the consumer has its id while it runs.
+        if let Ok(active_pid) = items.iter().filter_map(|item| item.pid).all_equal_value() {
+            consumer.pid = self.processes.get(&active_pid).map(|process| process.pid);
+        }
+    }
+
+    fn disk_traffic(&self) -> Option<DiskTraffic> {
+        if self.span().is_zero() {
+            return None;
+        }
+        let before = self.readings.front()?.disks.as_ref()?;
+        let now = self.readings.back()?.disks.as_ref()?;
+        let disk = busiest(now, before)?;
+        Some(DiskTraffic {
+            rates: rates(disk.bytes_read, disk.bytes_written, self.span()),
+            write_time: disk.write_time.checked_div(disk.writes.try_into().unwrap_or(u32::MAX)),
+        })
+    }
+
+    fn read_kernel_messages(&mut self) -> Option<Vec<KernelMessage>> {
+        self.kernel_messages.extend(self.kernel_log.as_mut()?.read_problems());
+        let excess = self.kernel_messages.len().saturating_sub(MAX_KERNEL_MESSAGES);
+        self.kernel_messages.drain(..excess);
+        Some(self.kernel_messages.clone())
+    }
+
+    fn is_disk_counted(&self, process: &ProcessSample) -> bool {
+        process.has_disk_counters || self.groups.of(process).is_some_and(GroupUsage::is_per_disk)
     }
 
     fn blind_spot(&self) -> Option<&'static str> {
-        let is_counted = |process: &ProcessSample| {
-            process.has_disk_counters
-                || process.group.as_ref().is_some_and(|g| self.group_bytes.contains_key(g))
-        };
-        if !rustix::process::geteuid().is_root() && !self.processes.values().all(is_counted) {
-            Some("the disk I/O of other users is missing: run etcdtop as root")
-        } else if !self.processes.values().any(|process| process.is_kernel) {
-            Some("/proc hides some processes, as it does in a container")
-        } else if !self.processes.values().all(is_counted) {
-            Some("the disk I/O of some processes is missing: it needs CAP_SYS_PTRACE")
-        } else {
-            None
+        let lacks_disk_counters = !self.processes.values().all(|process| self.is_disk_counted(process));
+        if lacks_disk_counters && !rustix::process::geteuid().is_root() {
+            return Some("the disk I/O of other users is missing: run etcdtop as root");
         }
+        if !self.processes.values().any(|process| process.is_kernel) {
+            return Some("/proc hides some processes, as it does in a container");
+        }
+        if lacks_disk_counters {
+            return Some("the disk I/O of some processes is missing: it needs CAP_SYS_PTRACE");
+        }
+        None
     }
 }
 
-/// k3s has etcd in its own process, and most of what that process uses is not for etcd.
-fn is_member(pid: u32, process: &ProcessSample, members: &[u32]) -> bool {
-    members.contains(&pid) && process.name == "etcd"
+fn memory_of(name: &ConsumerName, group: Option<&GroupUsage>, processes: &[&ProcessSample]) -> Bytes {
+    let anonymous: u64 = processes.iter().map(|process| process.memory.anonymous).sum();
+    // On a tmpfs, the mapped db of etcd would count as shared memory.
+    if matches!(name, ConsumerName::Etcd(_)) {
+        return Bytes(anonymous);
+    }
+    if let Some(memory) = group.and_then(|group| group.memory) {
+        return memory;
+    }
+    // The processes of one program map the same shared memory, so a sum would count it many times.
+    let shared = processes.iter().map(|process| process.memory.shared).max().unwrap_or(0);
+    Bytes(anonymous + shared)
 }
 
-fn is_essential(process: &ProcessSample, name: &ConsumerName) -> bool {
-    let is_system_pod = match name {
-        ConsumerName::Pod { namespace, .. } => namespace.raw() == "kube-system",
-        // It can be in that namespace too.
-        ConsumerName::UnnamedPod(_) => true,
-        _ => false,
-    };
-    is_system_pod
-        || process.is_kernel
+/// k3s has etcd in its own process, and most of what that process uses is not for etcd.
+fn is_member(process: &ProcessSample, members: &[u32]) -> bool {
+    members.contains(&process.pid) && process.name == "etcd"
+}
+
+fn is_this_etcdtop(process: &ProcessSample) -> bool {
+    let own_pid = std::process::id();
+    process.pid == own_pid || (process.parent == own_pid && process.name == MOUNT_PROBE)
+}
+
+fn is_essential_program(process: &ProcessSample) -> bool {
+    process.is_kernel
         || matches!(process.name.as_str(), "etcd" | "init")
         || ESSENTIAL_PROGRAMS.iter().any(|start| process.name.starts_with(start))
 }
 
-const fn idle_consumer(name: ConsumerName) -> Consumer {
-    Consumer {
-        name,
-        pid: None,
-        is_essential: false,
-        disk: None,
-        is_per_disk: false,
-        cores: None,
-        written: None,
-        cpu_limit: None,
-        memory: Bytes(0),
-        memory_limit: None,
+fn can_be_system_pod(name: &ConsumerName) -> bool {
+    match name {
+        ConsumerName::Pod { namespace, .. } => namespace.raw() == "kube-system",
+        ConsumerName::UnnamedPod(_) => true,
+        _ => false,
     }
 }
 
 fn rates(bytes_read: u64, bytes_written: u64, span: Duration) -> DiskRates {
-    let rate = |bytes| Bytes::from_f64(Bytes(bytes).as_f64() / span.as_secs_f64());
-    DiskRates { reads: rate(bytes_read), writes: rate(bytes_written) }
+    DiskRates { reads: per_second(bytes_read, span), writes: per_second(bytes_written, span) }
+}
+
+fn per_second(bytes: u64, span: Duration) -> Bytes {
+    Bytes::from_f64(Bytes(bytes).as_f64() / span.as_secs_f64())
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use crate::model::host::peer_link::PeerLink;
 use crate::model::host::peer_probe::PeerProbe;
 use crate::model::host::pods::PodReport;
 use crate::model::host::usage::HostUsage;
-use crate::model::host::{DataDisk, HostValue, MemberHost};
+use crate::model::host::{DataDisk, HostTotals, HostValue, MemberHost};
 use crate::model::installation::LocalContainer;
 use crate::model::member::MemberLog;
 use crate::model::metrics::totals::ClusterTotals;
@@ -33,6 +33,8 @@ pub struct ClusterEvidence {
     pub lacks_local_etcd: bool,
     /// One statement for each mount of this host that etcdtop skips now.
     pub hung_mounts: Vec<UntrustedText>,
+    /// The newest sample of this host. See [`Self::totals_beside`].
+    pub host_totals: HostTotals,
     /// `None` unless a screen, a command or a finding needs it. See [`Self::usage_beside`].
     pub host_usage: Option<Arc<HostValue<HostUsage>>>,
     /// The pods of members that are not healthy.
@@ -145,6 +147,14 @@ impl ClusterEvidence {
     pub fn is_local(&self, m: &MemberView) -> bool {
         self.known_host(m).is_some()
             || self.local_etcd_of(m).is_some_and(|etcd| etcd.pid().is_some() || !m.state.is_responding())
+    }
+
+    /// Returns the totals of this host. `None` unless they were sampled with the member or the process table.
+    pub fn totals_beside(&self, m: &MemberView) -> Option<&HostTotals> {
+        if self.known_host(m).is_none() && self.usage_beside(m).is_none() {
+            return None;
+        }
+        Some(&self.host_totals)
     }
 
     /// Returns what the programs of this host use. `None` for a member on another host.

@@ -71,7 +71,7 @@ pub enum ClientOrder {
 impl ClientLoad {
     /// Returns `None` without an open connection, because the kernel forgets the bytes of a closed one.
     pub fn known_total(&self) -> Option<Bytes> {
-        (self.connections > 0).then_some(self.total)
+        if self.connections > 0 { Some(self.total) } else { None }
     }
 
     /// Returns 0 for a rate that is not known yet.

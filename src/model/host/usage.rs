@@ -1,4 +1,18 @@
 //! What the services, pods and processes of this host use, and what else only its kernel knows.
+//!
+//! The culprit for a resource is the largest consumer that stands out. It is never an etcd, or this etcdtop.
+//!
+//! | resource | a consumer stands out if |
+//! |---|---|
+//! | disk | it reads plus writes at least 1 MiB/s, and twice as much as etcd |
+//! | disk space | the same, but only writes count |
+//! | CPU | the CPUs are at least 80% busy, and it uses at least 20% of them, and as much as etcd |
+//! | memory | at most 15% is available, and it uses at least 20% of all memory |
+//!
+//! The rate of a consumer can be for all disks together. It then stands out only if the disks of etcd have at
+//! least half of that rate as unexplained traffic, or if their traffic is unknown.
+//!
+//! Example: a job writes 30 MiB/s to some disk, and the disk of etcd transfers 7 MiB/s. It is not the culprit.
 
 use std::fmt;
 use std::time::Duration;
@@ -6,7 +20,7 @@ use std::time::Duration;
 use itertools::Itertools;
 use jiff::Timestamp;
 
-use super::{DataDisk, MemberHost, cores};
+use super::{DataDisk, HostTotals, MemberHost, cores};
 use crate::model::text::printable;
 use crate::model::{Bytes, UntrustedText};
 
@@ -105,7 +119,7 @@ pub struct Consumer {
     pub written: Option<BytesWritten>,
     /// In cores.
     pub cpu_limit: Option<f64>,
-    /// Anonymous memory. The kernel can drop the page cache, so that does not count.
+    /// Anonymous and shared memory. The kernel can drop the page cache, so that does not count.
     pub memory: Bytes,
     pub memory_limit: Option<Bytes>,
 }
@@ -179,14 +193,6 @@ pub struct DiskTraffic {
     pub write_time: Option<Duration>,
 }
 
-/// The shares of the last 10 s in which a task has waited for a resource (`some avg10` in `/proc/pressure`).
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Pressure {
-    pub io: Option<f64>,
-    pub cpu: Option<f64>,
-    pub memory: Option<f64>,
-}
-
 /// A message of the kernel about an OOM kill, an I/O error or a blocked task.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct KernelMessage {
@@ -206,7 +212,7 @@ impl KernelMessage {
     }
 }
 
-/// One reading of all processes of this host.
+/// A sample of this host with its process table.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HostUsage {
     pub consumers: Vec<Consumer>,
@@ -218,14 +224,8 @@ pub struct HostUsage {
     pub disk: Option<DiskTraffic>,
     /// The file system of a member whose process was not found.
     pub stopped_disk: Option<DataDisk>,
-    pub core_count: u32,
-    /// Share of the time in which the CPUs were busy. `None` until the second reading.
-    pub cpu_busy: Option<f64>,
-    pub memory_total: Bytes,
-    pub memory_available: Bytes,
-    /// `None` if the host has no swap.
-    pub swap_used: Option<Bytes>,
-    pub pressure: Pressure,
+    /// The totals of the same sample.
+    pub totals: HostTotals,
     /// The newest is last. `None` if this user may not read them.
     pub kernel_messages: Option<Vec<KernelMessage>>,
 }
@@ -283,12 +283,13 @@ impl HostUsage {
                 can_be_on_disk && amount >= MIN_DISK_RATE.as_f64().max(2.0 * of_etcd)
             }
             Resource::Cpu => {
-                self.cpu_busy >= Some(BUSY_CPUS)
-                    && amount >= of_etcd.max(LARGE_SHARE * f64::from(self.core_count))
+                self.totals.cpu_busy >= Some(BUSY_CPUS)
+                    && amount >= of_etcd.max(LARGE_SHARE * f64::from(self.totals.core_count))
             }
             Resource::Memory => {
-                self.memory_available.share_of(self.memory_total) <= LOW_MEMORY
-                    && consumer.memory.share_of(self.memory_total) >= LARGE_SHARE
+                let Ok(memory) = self.totals.memory else { return false };
+                memory.available.share_of(memory.total) <= LOW_MEMORY
+                    && consumer.memory.share_of(memory.total) >= LARGE_SHARE
             }
         }
     }
@@ -350,8 +351,8 @@ mod tests {
                 usage.consumers[1].cores = Some(2.0);
                 usage.consumers[1].memory = Bytes(3_000 * MIB);
                 if is_short {
-                    usage.cpu_busy = Some(0.97);
-                    usage.memory_available = Bytes(300 * MIB);
+                    usage.totals.cpu_busy = Some(0.97);
+                    usage.totals.memory.as_mut().unwrap().available = Bytes(300 * MIB);
                 }
             });
             assert_eq!(named.as_deref(), is_short.then_some("pod logging/loki-0"), "{resource}");

@@ -1,4 +1,7 @@
-//! Turns the byte counters of connections into the load of each client.
+//! Turns the byte counters of connections into the load of each client, and decides how often they are read.
+//!
+//! The rate of a client is its average of the last 30 s. Its bytes stay for that time after it disconnects.
+//! Traffic in `/metrics` that no reading has seen gets the row `closed connections`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -15,6 +18,27 @@ use crate::os::traffic::SocketTraffic;
 
 /// Readings come a little late. The window must still have a whole number of them.
 const JITTER: Duration = Duration::from_millis(500);
+
+/// The kernel forgets a connection when it closes. etcdctl holds one for about this long for a large read.
+const SHORT_CLIENT_INTERVAL: Duration = Duration::from_millis(100);
+const SHORT_CLIENT_SEARCH: Duration = Duration::from_secs(10);
+/// The search reads at most 5,000 connections in a second. That costs less than one `ss` for them.
+const PAUSE_PER_CONNECTION: Duration = Duration::from_micros(200);
+
+/// Returns the time until the next reading. `members` has the clients of each member, the busiest first.
+///
+/// The pause is `interval`, except during a search for short connections: in the first 10 s, and while a top
+/// client is disconnected. It is then 100 ms up to 500 connections, and grows to 1 s for 5,000.
+pub(crate) fn next_pause(members: &[&[ClientLoad]], since_start: Duration, interval: Duration) -> Duration {
+    let mut top_clients = members.iter().filter_map(|clients| clients.first());
+    let has_short_client = top_clients.any(|client| client.connections == 0);
+    if since_start >= SHORT_CLIENT_SEARCH && !has_short_client {
+        return interval;
+    }
+    let connections: u64 = members.iter().copied().flatten().map(|client| client.connections).sum();
+    let pause = PAUSE_PER_CONNECTION.saturating_mul(connections.try_into().unwrap_or(u32::MAX));
+    pause.max(SHORT_CLIENT_INTERVAL).min(interval)
+}
 
 /// Bytes that a member has sent and received.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -74,22 +98,24 @@ impl ClientMeter {
     ) -> Vec<ClientLoad> {
         self.add_reading(now, connections);
         let span = time_between(self.intervals.front().map_or(now, |(from, _)| *from), now);
+        let member = m.label();
         let mut loads = BTreeMap::new();
         for (name, socket) in connections {
-            let load = loads.entry(name.clone()).or_insert_with(|| idle_load(name, m));
+            let load = loads.entry(name.clone()).or_insert_with(|| idle_load(name, &member));
             load.connections += 1;
             load.total.0 += socket.sent + socket.received;
             load.unsent.0 += socket.unsent;
         }
         let mut recent = HashMap::<ClientName, ByteCounts>::new();
         for (name, bytes) in self.intervals.iter().flat_map(|(_, clients)| clients) {
+            // Processes that have disconnected share one row for each program.
             let name = match name {
                 ClientName::Process { name: program, parent, .. } if !loads.contains_key(name) => {
                     ClientName::Process { name: program.clone(), pid: None, parent: parent.clone() }
                 }
                 _ => name.clone(),
             };
-            loads.entry(name.clone()).or_insert_with(|| idle_load(&name, m));
+            loads.entry(name.clone()).or_insert_with(|| idle_load(&name, &member));
             recent.entry(name).or_default().add(*bytes);
         }
         for (name, load) in &mut loads {
@@ -104,7 +130,7 @@ impl ClientMeter {
             // The clock was set back.
             *self = Self::default();
         }
-        let before = std::mem::take(&mut self.counters);
+        let before = std::mem::replace(&mut self.counters, HashMap::with_capacity(connections.len()));
         let mut sum = self.sums.back().map(|(_, sum)| *sum).unwrap_or_default();
         let mut clients = HashMap::<ClientName, ByteCounts>::new();
         for (name, socket) in connections {
@@ -152,16 +178,16 @@ impl ClientMeter {
         if rest == ByteCounts::default() {
             return None;
         }
-        let mut load = idle_load(&ClientName::ClosedConnections, m);
+        let mut load = idle_load(&ClientName::ClosedConnections, &m.label());
         rest.set_rates(&mut load, time_between(from, requested_at));
         Some(load)
     }
 }
 
-fn idle_load(name: &ClientName, m: &MemberView) -> ClientLoad {
+fn idle_load(name: &ClientName, member: &str) -> ClientLoad {
     ClientLoad {
         name: name.clone(),
-        member: m.label(),
+        member: member.into(),
         connections: 0,
         reads: None,
         writes: None,
@@ -192,6 +218,22 @@ mod tests {
             path: crate::os::traffic::SocketPath::default(),
         };
         (ClientName::Process { name: "app".into(), pid: Some(pid), parent: None }, traffic)
+    }
+
+    #[test]
+    fn search_for_short_connections_slows_down_with_their_number() {
+        for (connections, second, milliseconds) in [
+            (20, 0, 100),
+            (20, 10, 1_000),
+            (0, 10, 100),
+            (2_000, 0, 400),
+            (5_000, 0, 1_000),
+            (90_000, 0, 1_000),
+        ] {
+            let clients = [ClientLoad { connections, ..idle_load(&ClientName::Etcdtop, "m1") }];
+            let pause = next_pause(&[&clients], Duration::from_secs(second), Duration::from_secs(1));
+            assert_eq!(pause.as_millis(), milliseconds, "{connections} connections after {second} s");
+        }
     }
 
     #[test]

@@ -95,7 +95,7 @@ async fn check_full_disk(version: &str) {
     let view = watch.poll().handle().read_host_and_logs(view).await;
 
     let host = view.known_host(&view.members[0]).unwrap();
-    let rows = [host.disk_rows(), host.setting_rows()].concat();
+    let rows = [host.disk_rows(&view.host_totals), host.setting_rows(&view.host_totals)].concat();
     for (label, value) in
         [("disk type", "tmpfs, memory"), ("quota flag", "16 MiB"), ("auto-compaction", "keeps 72h")]
     {

@@ -47,7 +47,7 @@ impl<'a> HostJson<'a> {
             json.disk_kind = json.known("disk_kind", &disk.kind).copied();
             json.disk_busy = json.known("disk_busy", &disk.busy).copied().map(rounded);
         }
-        if let Some(memory) = json.known("memory", &host.memory) {
+        if let Some(memory) = json.known("memory", &evidence.host_totals.memory) {
             json.memory_total = Some(memory.total);
             json.memory_available = Some(memory.available);
         }
@@ -56,7 +56,7 @@ impl<'a> HostJson<'a> {
         if let Some(wait) = json.known("cpu_wait", &host.cpu_wait) {
             json.cpu_throttled = wait.throttled.map(rounded);
             json.cpu_waiting = wait.waiting.map(rounded);
-            json.cpu_pressure = wait.pressure.map(rounded);
+            json.cpu_pressure = evidence.host_totals.pressure.cpu.map(rounded);
             json.cpu_steal = wait.steal.map(rounded);
         }
         if let Some(flags) = json.known("flags", &host.flags) {
@@ -115,7 +115,10 @@ pub(super) fn format_table(evidence: &ClusterEvidence) -> String {
             Some(Ok(host)) => {
                 out.push_str(&format!("\n{} runs on this host as process {}\n", m.label(), host.pid));
                 let log = evidence.log_lines(m).into_iter().map(|line| ("log", line));
-                for (label, value) in host.disk_rows().into_iter().chain(host.setting_rows()).chain(log) {
+                let totals = &evidence.host_totals;
+                for (label, value) in
+                    host.disk_rows(totals).into_iter().chain(host.setting_rows(totals)).chain(log)
+                {
                     out += &row(&[&format!("  {label:<15}")], value);
                 }
             }

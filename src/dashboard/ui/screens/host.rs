@@ -43,7 +43,13 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     let panes = [(Resource::Disk, disk), (Resource::Cpu, cpu), (Resource::Memory, memory)];
     if state.shown.view.is_local(m) {
         for (resource, [chart, list]) in panes {
-            draw_member(state, chart, surface, m, host_chart(state, m, resource, text_columns(chart)));
+            let columns = text_columns(chart);
+            let content = match resource {
+                Resource::Disk | Resource::Space => disk_chart(state, m, columns),
+                Resource::Cpu => cpu_chart(state, m, columns),
+                Resource::Memory => memory_chart(state, m, columns),
+            };
+            draw_member(state, chart, surface, m, content);
             consumers::draw(state, list, surface, m, resource);
         }
         draw_space(state, space, surface, m);
@@ -63,43 +69,42 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     }
 }
 
-fn host_chart(state: &State, m: &MemberView, resource: Resource, columns: u16) -> MemberChart {
-    let view = &state.shown.view;
-    let host = view.known_host(m);
-    let usage = view.usage_beside(m);
-    let disk = view.shown_disk(m);
-    let cpu = host.and_then(|host| host.cpu_wait.ok());
-    let (name, signal, unit, top, values) = match resource {
-        Resource::Disk | Resource::Space => {
-            let busy = disk.and_then(|disk| disk.busy.ok()).map(|busy| format!("{} busy", percent(busy)));
-            let time = usage.and_then(|usage| usage.disk?.write_time);
-            let time = time.map(|time| format!("{} per write", latency(time)));
-            let name = format!("Disk {}", disk.map(DataDisk::name).unwrap_or_default());
-            (name.trim_end().into(), names::DISK_BUSY, Unit::Share, 1.0, [busy, time])
-        }
-        Resource::Cpu => {
-            let busy = cpu.and_then(|cpu| cpu.host_busy).or(usage.and_then(|usage| usage.cpu_busy));
-            let count = usage.map(|usage| format!(" of {}", quantity(usage.core_count.into(), "core")));
-            let busy = busy.map(|busy| percent(busy) + &count.unwrap_or_default());
-            let steal = cpu.and_then(|cpu| cpu.steal).map(|steal| format!("{} steal", percent(steal)));
-            ("CPU".into(), names::HOST_CPU, Unit::Share, 1.0, [busy, steal])
-        }
-        Resource::Memory => {
-            let used = usage.map(|usage| {
-                let used = usage.memory_total.saturating_sub(usage.memory_available);
-                format!("{} of {}", percent(used.share_of(usage.memory_total)), usage.memory_total)
-            });
-            let swap = usage.map(|usage| match usage.swap_used {
-                Some(used) => format!("{used} in swap"),
-                None => "no swap".into(),
-            });
-            let total = usage.map_or(0.0, |usage| usage.memory_total.as_f64());
-            ("Memory".to_owned(), names::HOST_MEMORY, Unit::Bytes, total, [used, swap])
-        }
-    };
-    let [first, second] = values;
-    let title = join_fitting([title(name, value(first)), spans![second]], ", ", columns);
-    MemberChart { title, signal, unit, min_top: top, max_age: MAX_VALUE_AGE }
+fn disk_chart(state: &State, m: &MemberView, columns: u16) -> MemberChart {
+    let disk = state.shown.view.shown_disk(m);
+    let name = format!("Disk {}", disk.map(DataDisk::name).unwrap_or_default());
+    let busy = disk.and_then(|disk| disk.busy.ok()).map(|busy| format!("{} busy", percent(busy)));
+    let write_time = state.shown.view.usage_beside(m).and_then(|usage| usage.disk?.write_time);
+    let write_time = write_time.map(|time| format!("{} per write", latency(time)));
+    let title = chart_title(name.trim_end(), busy, write_time, columns);
+    MemberChart { title, signal: names::DISK_BUSY, unit: Unit::Share, min_top: 1.0, max_age: MAX_VALUE_AGE }
+}
+
+fn cpu_chart(state: &State, m: &MemberView, columns: u16) -> MemberChart {
+    let busy = state.shown.view.totals_beside(m).and_then(|totals| {
+        Some(format!("{} of {}", percent(totals.cpu_busy?), quantity(totals.core_count.into(), "core")))
+    });
+    let steal = state.shown.view.known_host(m).and_then(|host| host.cpu_wait.ok()?.steal);
+    let steal = steal.map(|steal| format!("{} steal", percent(steal)));
+    let title = chart_title("CPU", busy, steal, columns);
+    MemberChart { title, signal: names::HOST_CPU, unit: Unit::Share, min_top: 1.0, max_age: MAX_VALUE_AGE }
+}
+
+fn memory_chart(state: &State, m: &MemberView, columns: u16) -> MemberChart {
+    let memory = state.shown.view.totals_beside(m).and_then(|totals| totals.memory.ok());
+    let used =
+        memory.map(|memory| format!("{} of {}", percent(memory.used().share_of(memory.total)), memory.total));
+    let swap = memory.map(|memory| match memory.swap_used {
+        Some(used) => format!("{used} in swap"),
+        None => "no swap".into(),
+    });
+    let title = chart_title("Memory", used, swap, columns);
+    let min_top = memory.map_or(0.0, |memory| memory.total.as_f64());
+    MemberChart { title, signal: names::HOST_MEMORY, unit: Unit::Bytes, min_top, max_age: MAX_VALUE_AGE }
+}
+
+/// A narrow chart has no `detail`.
+fn chart_title(name: &str, main: Option<String>, detail: Option<String>, columns: u16) -> StyledLine {
+    join_fitting([title(name.to_owned(), value(main)), spans![detail]], ", ", columns)
 }
 
 fn draw_space(state: &State, area: Rect, surface: &mut Surface, m: &MemberView) {

@@ -116,13 +116,7 @@ impl Workload {
             if level > 1 {
                 host.state = ProcessState::Suspended;
             }
-            host.cpu_wait = Ok(CpuWait {
-                host_busy: share,
-                throttled: share,
-                waiting: share,
-                steal: share,
-                pressure: share,
-            });
+            host.cpu_wait = Ok(CpuWait { throttled: share, waiting: share, steal: share });
             let disk = host.disk.as_mut().unwrap();
             disk.busy = Ok(float(level) / 40.0);
             disk.inode_use = share;

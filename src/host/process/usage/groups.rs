@@ -1,4 +1,10 @@
 //! Finds the service, pod or container of a process in the paths of its cgroups.
+//!
+//! The outermost pod or container in a path counts. Without one, the outermost service counts, but not below
+//! `user.slice`, and not cron, atd or sshd. If the paths of cgroup v1 differ, a pod comes before a container,
+//! and a container before a service.
+//!
+//! Example: `0::/system.slice/export.service/worker` belongs to `export.service`.
 
 use std::path::Path;
 
@@ -32,6 +38,16 @@ impl ProcessGroup {
         Some(Self { id: id.clone(), cgroups: own.map(|(_, line)| line).join("\n") })
     }
 
+    /// Returns whether a cgroup of `other` is below one of this group.
+    pub fn contains(&self, other: &Self) -> bool {
+        for (outer, inner) in self.cgroups.lines().cartesian_product(other.cgroups.lines()) {
+            if inner.strip_prefix(outer).is_some_and(|rest| rest.starts_with('/')) {
+                return true;
+            }
+        }
+        false
+    }
+
     /// Returns the name that `kubectl`, `docker` or `systemctl` shows, or else the start of its id.
     pub fn resolve_name(&self, host: &HostFiles) -> ConsumerName {
         match &self.id {
@@ -50,15 +66,23 @@ impl ProcessGroup {
 /// Returns the group in a line `NUMBER:CONTROLLERS:PATH`, and the line up to the cgroup of that group.
 /// The outermost group counts, because a program can choose the names below its own cgroup.
 fn parse_line(line: &str) -> Option<(ConsumerName, &str)> {
+    // For `0::/a/b`, these are `0::/a` and `0::/a/b`.
     let ends = line.match_indices('/').map(|(index, _)| index).skip(1).chain([line.len()]);
-    let mut cgroups = ends.map(|end| (file_name(Path::new(&line[..end])), &line[..end]));
-    let workload = cgroups.clone().find_map(|(name, start)| Some((parse_workload(&name)?, start)));
-    if workload.is_some() || line.contains("/user.slice/") {
-        return workload;
+    let cgroups = ends.map(|end| &line[..end]).collect_vec();
+    for &cgroup in &cgroups {
+        if let Some(workload) = parse_workload(&file_name(Path::new(cgroup))) {
+            return Some((workload, cgroup));
+        }
     }
-    let (name, start) = cgroups.find(|(name, _)| name.ends_with(".service"))?;
-    let is_session = SESSION_SERVICES.contains(&name.split(['.', '@']).next()?);
-    (!is_session).then(|| (ConsumerName::Service(name.as_ref().into()), start))
+    if line.contains("/user.slice/") {
+        return None;
+    }
+    let cgroup = cgroups.into_iter().find(|cgroup| file_name(Path::new(cgroup)).ends_with(".service"))?;
+    let service = file_name(Path::new(cgroup));
+    if SESSION_SERVICES.contains(&service.split(['.', '@']).next()?) {
+        return None;
+    }
+    Some((ConsumerName::Service(service.as_ref().into()), cgroup))
 }
 
 /// Accepts `podUID` and `ID` of the cgroupfs driver, and `kubepods-podUID.slice` and `docker-ID.scope` of systemd.
@@ -71,8 +95,10 @@ fn parse_workload(cgroup: &str) -> Option<ConsumerName> {
         return Some(ConsumerName::UnnamedPod(uid.replace('_', "-").into()));
     }
     let id = stem.rsplit('-').next()?;
-    let is_container = id.len() == 64 && id.chars().all(|c| c.is_ascii_hexdigit());
-    is_container.then(|| ConsumerName::Container(id.into()))
+    if id.len() == 64 && id.chars().all(|c| c.is_ascii_hexdigit()) {
+        return Some(ConsumerName::Container(id.into()));
+    }
+    None
 }
 
 fn pod_name(host: &HostFiles, uid: &str) -> Option<ConsumerName> {

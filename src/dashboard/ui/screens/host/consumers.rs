@@ -37,27 +37,43 @@ pub(super) fn draw(state: &State, area: Rect, surface: &mut Surface, m: &MemberV
     let footnotes = if area.height > 6 { wrap(muted(blind_spot), text_columns(area)) } else { Vec::new() };
     let room = usize::from(area.height.saturating_sub(3)).saturating_sub(footnotes.len());
     let rows = usage.map(|usage| choose_rows(state, usage, m, resource, room)).unwrap_or_default();
-    let place = match resource {
-        _ if footnotes.is_empty() && blind_spot.is_some() => spans!["incomplete"],
-        Resource::Disk if rows.iter().any(|row| !row.consumer.is_per_disk) => spans!["all disks"],
-        Resource::Disk => spans![view.shown_disk(m).map(DataDisk::name)],
-        _ => spans!["on ", name(state, m, 30)],
-    };
-    let (heading, pressure) = match (resource, usage.map(|usage| usage.pressure).unwrap_or_default()) {
-        (Resource::Disk | Resource::Space, pressure) => ("Disk I/O", pressure.io),
-        (Resource::Cpu, pressure) => ("CPU use", pressure.cpu),
-        (Resource::Memory, pressure) => ("Memory use", pressure.memory),
+    let lacks_footnote = blind_spot.is_some() && footnotes.is_empty();
+    let place = if lacks_footnote { spans!["incomplete"] } else { describe_place(state, m, resource, &rows) };
+    let pressure = view.totals_beside(m).map(|totals| totals.pressure).unwrap_or_default();
+    let (heading, pressure) = match resource {
+        Resource::Disk | Resource::Space => ("Disk I/O", pressure.io),
+        Resource::Cpu => ("CPU use", pressure.cpu),
+        Resource::Memory => ("Memory use", pressure.memory),
     };
     let mut table = TablePane::new(title(heading, place), columns(resource, &rows), &rows);
     table.note = spans![pressure.map(|share| format!("pressure {}", percent(share)))];
-    table.if_empty = match view.host_usage.as_deref() {
-        Some(Err(reason)) => format!("unknown: {reason}").into(),
-        _ if !state.mode.is_current_time() => "not read at this time".into(),
-        Some(Ok(usage)) if !usage.ranked(resource).is_empty() => "none".into(),
-        _ => "reading".into(),
-    };
+    table.if_empty = explain_empty_table(state, resource);
     table.footnotes = footnotes;
     table.draw(state, area, surface);
+}
+
+fn describe_place(state: &State, m: &MemberView, resource: Resource, rows: &[ConsumerRow<'_>]) -> StyledLine {
+    if resource != Resource::Disk {
+        return spans!["on ", name(state, m, 30)];
+    }
+    if rows.iter().any(|row| !row.consumer.is_per_disk) {
+        return spans!["all disks"];
+    }
+    spans![state.shown.view.shown_disk(m).map(DataDisk::name)]
+}
+
+fn explain_empty_table(state: &State, resource: Resource) -> StyledLine {
+    let usage = state.shown.view.host_usage.as_deref();
+    if let Some(Err(reason)) = usage {
+        return format!("unknown: {reason}").into();
+    }
+    if !state.mode.is_current_time() {
+        return "not read at this time".into();
+    }
+    match usage {
+        Some(Ok(usage)) if !usage.ranked(resource).is_empty() => "none".into(),
+        _ => "reading".into(),
+    }
 }
 
 /// Returns at most `room` rows, the largest first. The etcd of the member always has one.

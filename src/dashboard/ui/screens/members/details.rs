@@ -84,8 +84,8 @@ fn process(state: &State, m: &MemberView, columns: u16) -> Vec<Section> {
             vec![("THIS HOST".into(), fields([("unknown", *reason)], columns))]
         }
         Some(Ok(host)) => vec![
-            ("THIS HOST".into(), fields(host.disk_rows(), columns)),
-            (format!("PROCESS {}", host.pid), fields(host.setting_rows(), columns)),
+            ("THIS HOST".into(), fields(host.disk_rows(&view.host_totals), columns)),
+            (format!("PROCESS {}", host.pid), fields(host.setting_rows(&view.host_totals), columns)),
         ],
     };
     let settings =
