@@ -121,13 +121,21 @@ pub struct HostTotals {
     pub core_count: u32,
     /// Share of the last 30 s in which the CPUs were busy. `None` until the second sample.
     pub cpu_busy: Option<f64>,
+    /// The same for the last 5 s. The chart shows it, so that a short peak keeps its height.
+    pub cpu_busy_now: Option<f64>,
     pub memory: HostValue<HostMemory>,
     pub pressure: Pressure,
 }
 
 impl Default for HostTotals {
     fn default() -> Self {
-        Self { core_count: 0, cpu_busy: None, memory: Err("not read"), pressure: Pressure::default() }
+        Self {
+            core_count: 0,
+            cpu_busy: None,
+            cpu_busy_now: None,
+            memory: Err("not read"),
+            pressure: Pressure::default(),
+        }
     }
 }
 

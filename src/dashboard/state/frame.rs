@@ -1,6 +1,8 @@
 //! Facts that only drawing knows. The event loop stores them in the state after each frame.
 //!
-//! They limit a scroll position, and say what is under the mouse or the cursor. They never choose the action of a key.
+//! They limit a scroll position, and say what is under the mouse or the cursor.
+//! Of the keys, only enter in the explanation depends on them: it opens the finding under the cursor.
+//!
 
 use jiff::Timestamp;
 use ratatui::layout::Rect;

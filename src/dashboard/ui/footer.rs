@@ -1,6 +1,7 @@
 //! The footer: the screens, and important keys, a message or the filter.
 //!
-//! It offers at most 8 keys, in this order: help, stop, the next step of the worst finding, the lab, the keys of
+//! It offers at most 8 keys, in this order: help, stop, the log of a running operation, the next step of the
+//! worst finding, explain in an incident, the lab, the keys of
 //! a replay, and the keys of the screen. It leaves out a disabled key. It also leaves out a key of the screen for a
 //! change that is useless or risky during an incident.
 //!

@@ -27,7 +27,7 @@ pub(super) static SIGNALS: &[Signal] = &[
     Signal { name: names::DEFRAGMENTING, measure: Gauge(|s| s.defrag_inflight.map(f64::from)), ..ROW },
     Signal { name: names::LEADER_MOVES, measure: Events(leader_moves, 0.0), ..ROW },
     Signal { name: names::CALL_ERRORS, measure: Rate(call_errors, ONE), scope: Scope::Error, ..ROW },
-    Signal { name: names::HOST_CPU, measure: Level(|view, m| view.totals_beside(m)?.cpu_busy), ..ROW },
+    Signal { name: names::HOST_CPU, measure: Level(|view, m| view.totals_beside(m)?.cpu_busy_now), ..ROW },
     Signal { name: names::HOST_MEMORY, measure: Level(host_memory), ..ROW },
 ];
 

@@ -18,6 +18,9 @@ use crate::model::Bytes;
 use crate::model::host::{DiskDevice, HostMemory, HostTotals, Pressure};
 use crate::model::metrics::NOW;
 
+/// A little less than the 5 s between two readings of a member.
+const CHART_PERIOD: Duration = Duration::from_millis(4_500);
+
 /// The host at one time.
 #[derive(Debug, Default)]
 pub struct HostSample {
@@ -92,9 +95,13 @@ impl RecentSamples {
             self.cpu.pop_front();
         }
         let (first_uptime, first_ticks) = self.cpu[0];
-        if uptime.saturating_sub(first_uptime) >= MIN_LOAD_INTERVAL {
-            self.totals.cpu_busy = Some(ticks.busy_since(first_ticks));
+        if uptime.saturating_sub(first_uptime) < MIN_LOAD_INTERVAL {
+            return;
         }
+        self.totals.cpu_busy = Some(ticks.busy_since(first_ticks));
+        let period_start = self.cpu.iter().rfind(|(at, _)| uptime.saturating_sub(*at) >= CHART_PERIOD);
+        let (_, start_ticks) = period_start.unwrap_or(&self.cpu[0]);
+        self.totals.cpu_busy_now = Some(ticks.busy_since(*start_ticks));
     }
 }
 
@@ -144,6 +151,7 @@ mod tests {
         assert_eq!(busy_at(100, 0), None);
         assert_eq!(busy_at(110, 10), Some(1.0));
         assert_eq!(busy_at(120, 10), Some(0.5));
+        assert_eq!(reader.totals().cpu_busy_now, Some(0.0));
         assert_eq!(busy_at(140, 10), Some(0.0));
         reader.restart_average();
         assert_eq!(busy_at(141, 11), Some(0.0));

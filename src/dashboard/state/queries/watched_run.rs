@@ -3,6 +3,7 @@
 //! A run is the newest defragmentation, and those that came shortly before it, each of another member.
 //! It is still running while a member stalls. If voters are left, it also counts as running for 4 s after that.
 //! The header shows a running run on every screen, and its result on the Overview until the user closes it.
+//! An operation of etcdtop and a critical finding come first.
 //!
 //! Example: a cron job has defragmented m1 and then m2, of three voters. 3 s after the end of m2, the run is
 //! still running. After 5 s without a stall of m3, it has finished.

@@ -162,7 +162,8 @@ fn is_page_open(state: &State) -> bool {
 
 /// On the Internals screen, `state.scroll` counts pages of leases. Elsewhere, a page is a number of rows.
 pub(super) fn move_by_page(state: &mut State, pages: i16) {
-    if state.overlay.is_none() && state.has_lease_pages() {
+    let can_turn_page = pages > 0 || state.scroll > 0;
+    if state.overlay.is_none() && state.has_lease_pages() && can_turn_page {
         state.scroll = state.scroll.saturating_add_signed(pages);
     } else {
         move_by(state, pages * PAGE_ROWS);

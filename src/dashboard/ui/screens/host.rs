@@ -81,7 +81,7 @@ fn disk_chart(state: &State, m: &MemberView, columns: u16) -> MemberChart {
 
 fn cpu_chart(state: &State, m: &MemberView, columns: u16) -> MemberChart {
     let busy = state.shown.view.totals_beside(m).and_then(|totals| {
-        Some(format!("{} of {}", percent(totals.cpu_busy?), quantity(totals.core_count.into(), "core")))
+        Some(format!("{} of {}", percent(totals.cpu_busy_now?), quantity(totals.core_count.into(), "core")))
     });
     let steal = state.shown.view.known_host(m).and_then(|host| host.cpu_wait.ok()?.steal);
     let steal = steal.map(|steal| format!("{} steal", percent(steal)));

@@ -1,7 +1,7 @@
 //! A pane with a `Table` of ratatui. It chooses the columns that fit, and cuts long cells with an ellipsis.
 //!
 //! While the columns do not fit, the one with the lowest [`Priority`] is hidden. Of equal ones, that is the last.
-//! A column stays only if no column of a higher priority must be cut for it. The sorted column is essential.
+//! A column stays only if no column of a higher priority must be cut for it to less than `MAX_CLAIM`. The sorted column is essential.
 //!
 //! Example: NAME is `Essential`, LAG is `High`, and COMMIT and PEER RTT are `Low`.
 //! A terminal that gets narrower loses PEER RTT, then COMMIT, and then LAG. Only then is NAME cut.

@@ -145,12 +145,17 @@ impl GroupTable {
             }
         }
         let root = host.path(CGROUP_ROOT);
+        let known = self.0.keys().cloned().collect_vec();
         for (group, usage) in &mut self.0 {
             let own_processes = by_group.get(group).map(Vec::as_slice).unwrap_or_default();
             if uptime.saturating_sub(usage.details.read_at) > MAX_DETAILS_AGE {
                 usage.details = GroupDetails::read(group, host, uptime);
             }
             usage.read_cpu_and_memory(group, &root);
+            if known.iter().any(|other| group.is_part_of(other)) {
+                // The other group counts the same CPU time.
+                usage.new_ticks = Some(0);
+            }
             let bytes = disk_bytes(&group.cgroups, &root, disks);
             let bytes = bytes.map(|(bytes_read, bytes_written)| Work { ticks: 0, bytes_read, bytes_written });
             usage.set_disk_bytes(bytes, own_processes);

@@ -48,6 +48,14 @@ impl ProcessGroup {
         false
     }
 
+    /// Returns whether `other` is the same group with more cgroups. A zombie has left those of version 1.
+    pub fn is_part_of(&self, other: &Self) -> bool {
+        if self.id != other.id || self == other {
+            return false;
+        }
+        self.cgroups.lines().all(|line| other.cgroups.lines().contains(&line))
+    }
+
     /// Returns the name that `kubectl`, `docker` or `systemctl` shows, or else the start of its id.
     pub fn resolve_name(&self, host: &HostFiles) -> ConsumerName {
         match &self.id {

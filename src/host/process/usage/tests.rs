@@ -199,6 +199,21 @@ fn restart_loop_has_the_cpu_time_of_its_cgroup() {
 }
 
 #[test]
+fn zombie_does_not_double_the_cpu_time_of_its_service() {
+    let mut host = FakeHost::new();
+    for second in (100..140).step_by(2) {
+        host.write_cgroup("cpuacct/job.service", "cpuacct.usage", &format!("{second}000000000\n"));
+        host.write_cgroup("unified/job.service", "cpu.stat", &format!("usage_usec {second}000000\n"));
+        host.start(10, "job", "2:cpu,cpuacct:/job.service\n0::/job.service");
+        host.start(11, "job", "2:cpu,cpuacct:/\n0::/job.service");
+        let usage = host.read_at(second, &[]);
+        if second > 100 {
+            assert_eq!(find(&usage, "job.service").cores, Some(1.0), "at {second}");
+        }
+    }
+}
+
+#[test]
 fn engine_does_not_count_the_containers_below_its_cgroup() {
     let mut host = FakeHost::new();
     let container = format!("0::/containerd.service/{}", "ab".repeat(32));
