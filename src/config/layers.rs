@@ -116,12 +116,16 @@ impl<'a> Layers<'a> {
         }
         let file = self.file?;
         let context = self.context.as_ref().and_then(|context| file.contexts.get(&context.value));
-        let mut own = context.and_then(|values| values.get(name));
-        // One context cannot allow a password in clear text for another cluster.
-        if self.target == ContextMatch::Other && name == "insecure_transport" {
-            own.take_if(|own| parse_switch(&own.value) == Ok(true));
+        if let Some(in_context) = context.and_then(|values| values.get(name)) {
+            let allows_clear_text =
+                name == "insecure_transport" && parse_switch(&in_context.value) == Ok(true);
+            // One context cannot allow a password in clear text for another cluster.
+            let is_ignored = allows_clear_text && self.target == ContextMatch::Other;
+            if !is_ignored {
+                return Some(in_context.clone());
+            }
         }
-        own.or(file.top.get(name)).cloned()
+        file.top.get(name).cloned()
     }
 
     /// Returns whether `--context` or `ETCDTOP_CONTEXT` named the context. `current_context` does not count.
@@ -156,20 +160,23 @@ impl<'a> Layers<'a> {
     /// Returns whether `user` differs from the user of the config file.
     /// Then its password file does not apply.
     pub(super) fn is_other_user(&self, user: &str) -> bool {
-        self.find_in_file("user").is_some_and(|own| own.value.split(':').next() != user.split(':').next())
+        self.find_in_file("user")
+            .is_some_and(|in_file| in_file.value.split(':').next() != user.split(':').next())
     }
 
     /// Returns whether a credential from this origin belongs to the Prometheus at `url`.
     /// It belongs to the server that is named in the same place, or else in a weaker one.
     pub(super) fn is_for_prometheus(&self, credential: &Origin, url: &Url) -> bool {
         let in_file = self.find_in_file("prometheus");
-        let own = match credential {
+        let server = match credential {
             Origin::Env(_) => self.inputs.variable("ETCDTOP_PROMETHEUS").or(in_file),
             Origin::Context { .. } => in_file,
             Origin::File { .. } => self.file.and_then(|file| file.top.get("prometheus")).cloned().or(in_file),
             _ => return true,
         };
-        own.is_none_or(|own| Url::parse(&own.value).is_ok_and(|own| own.origin() == url.origin()))
+        server.is_none_or(|server| {
+            Url::parse(&server.value).is_ok_and(|parsed| parsed.origin() == url.origin())
+        })
     }
 
     /// Returns the variables that contradict the context, unless a flag wins over them.
@@ -185,17 +192,19 @@ impl<'a> Layers<'a> {
         // The environment can add a missing password, but only with an `ETCDTOP_` variable.
         // `ETCDCTL_PASSWORD` belongs to the cluster of `ETCDCTL_ENDPOINTS`.
         if matches!(setting, "password" | "password_file") && self.lacks_password() {
-            return variable.origin.rank() > 1;
+            let is_etcdtop_variable =
+                matches!(&variable.origin, Origin::Env(name) if name.starts_with("ETCDTOP_"));
+            return !is_etcdtop_variable;
         }
-        let Some(own) = self.find_in_file(setting) else {
+        let Some(in_file) = self.find_in_file(setting) else {
             let is_default =
                 setting == "insecure_skip_tls_verify" && parse_switch(&variable.value) == Ok(false);
             return !is_default;
         };
         if setting == "endpoints" {
-            return !is_among(&variable.value, &own.value);
+            return !is_among(&variable.value, &in_file.value);
         }
-        own.value != variable.value
+        in_file.value != variable.value
     }
 
     /// Returns whether a flag names the user, or the config file has a user without a password.
@@ -215,7 +224,7 @@ impl<'a> Layers<'a> {
             return true;
         }
         let mut of_contexts = file.contexts.values().filter_map(|values| values.get("endpoints"));
-        of_contexts.any(|own| is_among(endpoints, &own.value))
+        of_contexts.any(|of_context| is_among(endpoints, &of_context.value))
     }
 
     fn has_credentials_in_file(&self) -> bool {
@@ -226,7 +235,10 @@ impl<'a> Layers<'a> {
     }
 
     /// Compares the cluster of the flags and variables with that of the config file, and sets `target`.
-    /// Returns a warning if the credentials of the config file do not belong to the chosen cluster.
+    /// It stays as it is if they name no cluster, or the configured one. Other endpoints are a tunnel if
+    /// `--context` was typed, and otherwise another cluster.
+    ///
+    /// Returns a warning if the config file has credentials that are not used. `None` only means no warning.
     pub(super) fn choose_target(&mut self) -> Result<Option<String>, ConfigError> {
         let context = self.context.as_ref().map(|name| format!("context {}", printable(&name.value)));
         if let Some(context) = &context
@@ -234,7 +246,7 @@ impl<'a> Layers<'a> {
         {
             refuse(context, &self.contradictions())?;
         }
-        let own = strongest(|name| self.find_in_file(name));
+        let in_file = strongest(|name| self.find_in_file(name));
         let given = strongest(|name| {
             let setting = Setting::named(name)?;
             self.find_flag(name).or_else(|| self.find_variables(setting).next())
@@ -242,38 +254,56 @@ impl<'a> Layers<'a> {
         let Some(given) = given else {
             return match context {
                 // Otherwise etcdtop would use the etcd of this host instead of that cluster.
-                Some(context) if own.is_none() => Err(ConfigError::Invalid(format!(
+                Some(context) if in_file.is_none() => Err(ConfigError::Invalid(format!(
                     "{context} has no cluster: add endpoints or discovery_srv to it"
                 ))),
                 _ => Ok(None),
             };
         };
-        let is_own = own.as_ref().is_some_and(|own| own.includes(&given));
-        let file_names_no_cluster = own.is_none() && context.is_none();
-        if is_own || (file_names_no_cluster && self.may_share_credentials(&given.text.value)) {
+        if self.is_configured_cluster(&given, in_file.as_ref()) {
             return Ok(None);
         }
-        if matches!(self.context, Some(Sourced { origin: Origin::Flag(_), .. })) {
+        Ok(self.use_other_endpoints(&given.text.origin, context.as_deref()))
+    }
+
+    /// Sets `target` for endpoints that are not the configured ones. Returns the warning, if there is one.
+    fn use_other_endpoints(&mut self, origin: &Origin, context: Option<&str>) -> Option<String> {
+        if self.is_context_from_flag() {
             self.target = ContextMatch::Tunnel;
-            return Ok(None);
+            return None;
         }
         // First, because `ContextMatch::Other` hides these credentials.
         let has_credentials = self.has_credentials_in_file();
         self.target = ContextMatch::Other;
         if !has_credentials {
-            return Ok(None);
+            return None;
         }
-        let origin = &given.text.origin;
-        let owner = context.as_deref().unwrap_or("the config file");
-        let tunnel = match context {
-            Some(_) => "; for a tunnel to that cluster, use --context and --endpoints together",
-            None => "",
-        };
-        Ok(Some(format!(
-            "{origin} selects other endpoints than {owner}, so the certificates and the user of \
-             {owner} are not used{tunnel}"
-        )))
+        Some(unused_credentials_warning(origin, context))
     }
+
+    /// Returns whether the config file applies to `given`, the cluster of the flags and variables.
+    fn is_configured_cluster(&self, given: &ClusterSelector, in_file: Option<&ClusterSelector>) -> bool {
+        match in_file {
+            Some(in_file) => in_file.includes(given),
+            None => self.context.is_none() && self.may_share_credentials(&given.text.value),
+        }
+    }
+
+    const fn is_context_from_flag(&self) -> bool {
+        matches!(self.context, Some(Sourced { origin: Origin::Flag(_), .. }))
+    }
+}
+
+fn unused_credentials_warning(origin: &Origin, context: Option<&str>) -> String {
+    let owner = context.unwrap_or("the config file");
+    let tunnel = match context {
+        Some(_) => "; for a tunnel to that cluster, use --context and --endpoints together",
+        None => "",
+    };
+    format!(
+        "{origin} selects other endpoints than {owner}, so the certificates and the user of \
+         {owner} are not used{tunnel}"
+    )
 }
 
 /// One of [`CLUSTER_SELECTORS`], with its value.
@@ -302,15 +332,18 @@ fn strongest(find: impl Fn(&'static str) -> Option<Sourced<String>>) -> Option<C
     found.min_by_key(|selector| selector.text.origin.rank())
 }
 
-/// Returns whether `own` contains every endpoint of the list. One endpoint is enough to reach a cluster.
-/// `http` and `https` differ.
-fn is_among(list: &str, own: &str) -> bool {
-    let (Ok(list), Ok(own)) = (Endpoint::parse_list(list), Endpoint::parse_list(own)) else { return false };
-    !list.is_empty() && list.iter().all(|given| own.iter().any(|own| is_same_endpoint(given, own)))
+/// Returns whether `configured` contains every endpoint of `given`. One endpoint is enough to reach a cluster.
+/// A plain endpoint does not match a configured one with TLS.
+fn is_among(given: &str, configured: &str) -> bool {
+    let Ok(given) = Endpoint::parse_list(given) else { return false };
+    let Ok(configured) = Endpoint::parse_list(configured) else { return false };
+    !given.is_empty()
+        && given.iter().all(|endpoint| configured.iter().any(|known| is_same_endpoint(endpoint, known)))
 }
 
-fn is_same_endpoint(given: &Endpoint, own: &Endpoint) -> bool {
-    own.same_address(given) && (given.transport() != Transport::Plain || own.transport() == Transport::Plain)
+fn is_same_endpoint(given: &Endpoint, configured: &Endpoint) -> bool {
+    configured.same_address(given)
+        && (given.transport() != Transport::Plain || configured.transport() == Transport::Plain)
 }
 
 /// Refuses variables that contradict the context, and prints the command that works.

@@ -2,6 +2,10 @@
 //! terminal sends both in the same way, and only their timing differs.
 //!
 //! Navigation acts at once. Any other key waits for a short pause, because more text may follow it.
+//!
+//! Waiting text that a user cannot have typed (see [`is_typed`]) becomes one [`Message::Paste`]. Other text is
+//! passed on key by key. Such a key still sets [`State::is_paste`] if it follows a character within
+//! [`KEY_GAP`], or if more text waits behind it. For example, the enter of a pasted "yes" confirms no plan.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -23,6 +27,8 @@ const PASTE_GAP: Duration = Duration::from_millis(250);
 const MAX_TYPED_KEYS: usize = 12;
 /// Text of this length is a paste, also in a text field. Further characters are dropped.
 const MAX_KEYS: usize = 250;
+/// A long text counts as nearly pure navigation if at most this many of its keys are not moves.
+const MAX_KEYS_BESIDE_MOVES: usize = 2;
 
 /// The input that the dashboard has not handled yet.
 #[derive(Debug)]
@@ -32,8 +38,8 @@ pub struct KeyBurst {
     queue: VecDeque<QueuedInput>,
     /// When the last character arrived. `None` after any other key.
     text_at: Option<Instant>,
-    /// The text at the front of the queue is a paste.
-    is_paste: bool,
+    /// The text at the front of the queue is certainly a paste. [`State::is_paste`] also marks doubtful keys.
+    holds_paste: bool,
     ends_at: Option<Instant>,
 }
 
@@ -48,7 +54,7 @@ impl KeyBurst {
     /// `key_gap` replaces [`KEY_GAP`].
     pub fn new(key_gap: Option<Duration>) -> Self {
         let key_gap = key_gap.unwrap_or(KEY_GAP);
-        Self { key_gap, queue: VecDeque::new(), text_at: None, is_paste: false, ends_at: None }
+        Self { key_gap, queue: VecDeque::new(), text_at: None, holds_paste: false, ends_at: None }
     }
 
     /// Returns when the waiting keys are ready for [`Self::pop`]. The result is `None` if no key waits.
@@ -58,7 +64,7 @@ impl KeyBurst {
 
     /// Returns whether the waiting keys are a paste, so that the rest of it can be discarded.
     pub const fn is_paste(&self) -> bool {
-        self.is_paste
+        self.holds_paste
     }
 
     /// Adds the messages that the terminal has delivered together.
@@ -102,19 +108,22 @@ impl KeyBurst {
             return self.queue.pop_front().map(|input| input.message);
         }
         let first = text[0];
-        self.is_paste |= !is_typed(state, &text);
+        self.holds_paste |= !is_typed(state, &text);
         // The shell would run the rest of a paste, so a key that quits waits longer if it follows other text.
-        let needs_long_pause = self.is_paste || gap < PASTE_GAP && is_final(state, first);
-        let ends_at = self.text_at.map(|at| at + if needs_long_pause { PASTE_GAP } else { self.key_gap });
-        let has_ended = text.len() < self.queue.len() || ends_at.is_none_or(|at| at <= now);
-        if !has_ended && (self.is_paste || !can_act_at_once(state, first)) {
-            self.ends_at = ends_at;
+        let needs_long_pause = self.holds_paste || gap < PASTE_GAP && is_final(state, first);
+        let pause = if needs_long_pause { PASTE_GAP } else { self.key_gap };
+        let pause_over_at = self.text_at.map(|at| at + pause);
+        let is_followed_by_other_input = text.len() < self.queue.len();
+        let has_ended = is_followed_by_other_input || pause_over_at.is_none_or(|at| at <= now);
+        if !has_ended && (self.holds_paste || !can_act_at_once(state, first)) {
+            self.ends_at = pause_over_at;
             return None;
         }
-        if std::mem::take(&mut self.is_paste) {
+        if std::mem::take(&mut self.holds_paste) {
             self.replace_paste(state, &text);
         }
-        state.is_paste = gap < self.key_gap || text.len() > 1;
+        let may_be_pasted = gap < self.key_gap || text.len() > 1;
+        state.is_paste = may_be_pasted;
         self.queue.pop_front().map(|input| input.message)
     }
 
@@ -123,7 +132,8 @@ impl KeyBurst {
     fn replace_paste(&mut self, state: &State, text: &[Key]) {
         self.queue.drain(..text.len());
         let other_keys = text.iter().filter(|key| !is_move(state, **key)).count();
-        let may_be_typed = (text.len() <= MAX_TYPED_KEYS || other_keys <= 2) && !state.has_text_field();
+        let may_be_typed =
+            (text.len() <= MAX_TYPED_KEYS || other_keys <= MAX_KEYS_BESIDE_MOVES) && !state.has_text_field();
         // If a key opens a field or a dialog, the following keys are its input, not navigation.
         let before_window = text.iter().take_while(|key| may_be_typed && !opens_window(state, **key));
         let navigation =

@@ -52,29 +52,10 @@ impl RecentEntries {
     pub(super) fn add(&mut self, entry: &Entry<'_>, at: Timestamp) {
         let Entry { line, meaning, values, .. } = entry;
         let level = level_of(entry);
-        // Each start and each new leader has its own row. Elections that fail must not hide the warnings.
-        let is_change = level == EntryLevel::Event && meaning.change.is_some_and(|c| c != Change::Campaigns);
-        let max_pause = if is_change {
-            MAX_CHANGE_PAUSE
-        } else if level == EntryLevel::Event {
-            MAX_EVENT_PAUSE
-        } else {
-            MAX_REPEAT_PAUSE
-        };
-        let mut hasher = DefaultHasher::new();
-        if is_change {
-            line.message.hash(&mut hasher);
-        } else if let Some(pattern) = meaning.pattern {
-            pattern.hash(&mut hasher);
-        } else {
-            without_values(&line.message, &mut self.buffer).hash(&mut hasher);
-        }
-        (level, values.peer, without_values(&values.error, &mut self.buffer)).hash(&mut hasher);
-        (meaning.cause.map(<&str>::from), entry.is_own_call).hash(&mut hasher);
         let user = denied_user(entry);
-        user.hash(&mut hasher);
+        let pattern_hash = repeat_hash(entry, level, user.as_deref(), &mut self.buffer);
 
-        let folded = self.fold(level, hasher.finish(), at, max_pause);
+        let folded = self.fold(level, pattern_hash, at, max_pause_of(entry, level));
         if folded.count > 1 && !folded.has_other_subjects {
             folded.has_other_subjects = !folded.text.raw().ends_with(&describe_subject(entry));
         }
@@ -107,14 +88,18 @@ impl RecentEntries {
                 && at.duration_since(kept.entry.last_at).unsigned_abs() <= max_pause
         });
         self.count += 1;
+        let is_listed_recently =
+            similar.is_some_and(|index| time_between(list[index].entry.listed_at, at) < MOVE_INTERVAL);
         let index = match similar {
-            Some(index) if time_between(list[index].entry.listed_at, at) < MOVE_INTERVAL => index,
+            Some(index) if is_listed_recently => index,
+            // The series goes on, so its entry moves to the end of the log.
             Some(index) if !list[index].is_first => {
                 Arc::make_mut(&mut list[index].entry).listed_at = at;
                 list[index].number = self.count;
                 list[index..].rotate_left(1);
                 list.len() - 1
             }
+            // A new series begins, or a series gets a second entry because its first one must not move.
             _ => {
                 if list.len() == MAX_ENTRIES_OF_LEVEL {
                     list.remove(0);
@@ -141,6 +126,44 @@ impl RecentEntries {
     }
 }
 
+/// Hashes the parts that a line must share with an entry to repeat it.
+fn repeat_hash(entry: &Entry<'_>, level: EntryLevel, user: Option<&str>, buffer: &mut String) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    comparable_message(entry, level, buffer).hash(&mut hasher);
+    let error = without_values(&entry.values.error, buffer);
+    let cause = entry.meaning.cause.map(<&str>::from);
+    (level, entry.values.peer, error, cause, entry.is_own_call, user).hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Returns the exact message of a change. Other messages lose their values, such as numbers.
+fn comparable_message<'a>(entry: &'a Entry<'_>, level: EntryLevel, buffer: &'a mut String) -> &'a str {
+    if is_change(entry, level) {
+        return &entry.line.message;
+    }
+    if let Some(pattern) = entry.meaning.pattern {
+        return pattern;
+    }
+    without_values(&entry.line.message, buffer)
+}
+
+fn max_pause_of(entry: &Entry<'_>, level: EntryLevel) -> Duration {
+    if is_change(entry, level) {
+        MAX_CHANGE_PAUSE
+    } else if level == EntryLevel::Event {
+        MAX_EVENT_PAUSE
+    } else {
+        MAX_REPEAT_PAUSE
+    }
+}
+
+/// Each start and each new leader has its own row. Elections that fail must not hide the warnings.
+fn is_change(entry: &Entry<'_>, level: EntryLevel) -> bool {
+    level == EntryLevel::Event && entry.meaning.change.is_some_and(|change| change != Change::Campaigns)
+}
+
+/// Fatal lines and warnings keep their level. Any other line is an event if it reports a change or a known
+/// cause, with the exceptions below. The rest is information.
 fn level_of(entry: &Entry<'_>) -> EntryLevel {
     if entry.is_fatal() {
         return EntryLevel::Fatal;
@@ -148,14 +171,16 @@ fn level_of(entry: &Entry<'_>) -> EntryLevel {
     if entry.line.level == LogLevel::Warning {
         return EntryLevel::Warning;
     }
-    let is_noise = entry.meaning.cause.is_some_and(|cause| cause.row().kind == CauseKind::Noise);
-    match entry.meaning.change {
-        Some(Change::Named | Change::Start(StartStage::Process)) => EntryLevel::Info,
-        None if entry.meaning.cause.is_none() || is_noise => EntryLevel::Info,
-        // etcd 3.4 under systemd writes no level.
-        None if entry.line.logger == Logger::Plain => EntryLevel::Warning,
-        _ => EntryLevel::Event,
+    if let Some(change) = entry.meaning.change {
+        let is_minor = matches!(change, Change::Named | Change::Start(StartStage::Process));
+        return if is_minor { EntryLevel::Info } else { EntryLevel::Event };
     }
+    let Some(cause) = entry.meaning.cause else { return EntryLevel::Info };
+    if cause.row().kind == CauseKind::Noise {
+        return EntryLevel::Info;
+    }
+    // etcd 3.4 under systemd writes no level, so a known cause counts as a warning.
+    if entry.line.logger == Logger::Plain { EntryLevel::Warning } else { EntryLevel::Event }
 }
 
 fn describe(entry: &Entry<'_>) -> String {

@@ -8,14 +8,14 @@ use std::{fs, io};
 
 use super::TIME_IN_NAME;
 use super::list::name_in_metadata;
-use super::partial_file::PartFile;
+use super::partial_file::{PartFile, SaveHandle};
 use super::stream::copy;
 use super::writer::{DiskLimits, SnapshotWriter, WrittenSnapshot, disk_error, internal_error};
 use crate::etcd::EtcdError;
 use crate::host::{HostFiles, may_share_disk_with_etcd};
 use crate::model::keys::revisions::format_revision;
 use crate::model::units::quantity;
-use crate::model::{Bytes, MemberId, MemberView, Revision, UntrustedText};
+use crate::model::{Bytes, ClusterEvidence, MemberId, MemberView, Revision, UntrustedText};
 use crate::ops::call::CallContext;
 use crate::ops::event::Progress;
 use crate::ops::journal::history::OperationHistory;
@@ -48,32 +48,67 @@ pub(in crate::ops) async fn send(
     options: SaveOptions,
 ) -> Result<StepStats, EtcdError> {
     let CallContext { connection, save: handle, progress, .. } = call;
-    let SaveOptions { file, numbered, verify, hold_policy } = options;
     let view = call.poll.view();
-    let m = view.member(member);
-    let size = m.and_then(MemberView::db_size);
-    progress.send_replace(Progress::Bytes { done: Bytes(0), of: size, per_second: None });
-    let mut slot = Arc::clone(&handle.part).lock_owned().await;
-    // On a thread of its own: while the disk hangs, the members are still polled.
-    let (file, writer) = run_blocking(move || {
-        let (part, opened) = if numbered { open_free(&file, size)? } else { open(&file, size)? };
-        let file = part.path.with_extension("");
-        let scanner = if verify == VerifyLevel::Full { LeafScanner::new(&part.directory) } else { None };
-        *slot = Some(part);
-        let limits = DiskLimits::new(&opened, size);
-        let writer = SnapshotWriter::start(opened, part_of(&file), limits, scanner);
-        Ok((file, writer))
-    })
-    .await?;
+    let db_size = view.member(member).and_then(MemberView::db_size);
+    progress.send_replace(Progress::Bytes { done: Bytes(0), of: db_size, per_second: None });
+
+    let writer = start_writer(handle, &options, db_size).await?;
     let written = copy(connection, writer, progress).await;
     if written.is_err() {
         handle.remove_part().await;
     }
-    let WrittenSnapshot { sha256, file_sha256, size, file: locked, summaries } = written?;
+    let written = written?;
     let Some(part) = handle.part.lock().await.take() else {
         return Err(EtcdError::Cancelled { reason: "the save was cancelled".into() });
     };
+
     progress.send_replace(Progress::Verifying);
+    let metadata = unverified_metadata(&view, member, &written);
+    let WrittenSnapshot { file: locked_file, summaries, .. } = written;
+    let is_cancelled = Arc::clone(&handle.is_cancelled);
+    let poll = call.poll.clone();
+    // A cancellation waits for this lock, and then learns whether the save was completed.
+    let mut output_slot = Arc::clone(&handle.output).lock_owned().await;
+    run_blocking(move || {
+        let output = finalize(&part, &poll, &options, metadata, summaries.as_ref(), &is_cancelled)?;
+        // The file must stay locked until it has its final name.
+        drop(locked_file);
+        *output_slot = Some(output.clone());
+        Ok(output)
+    })
+    .await
+}
+
+/// Creates the partial file and stores it in `handle`, where a cancellation finds it.
+async fn start_writer(
+    handle: &SaveHandle,
+    options: &SaveOptions,
+    db_size: Option<Bytes>,
+) -> Result<SnapshotWriter, EtcdError> {
+    let file = options.file.clone();
+    let numbered = options.numbered;
+    let verify = options.verify;
+    let mut part_slot = Arc::clone(&handle.part).lock_owned().await;
+    // On a thread of its own: while the disk hangs, the members are still polled.
+    run_blocking(move || {
+        let (part, opened) = if numbered { open_free(&file, db_size)? } else { open(&file, db_size)? };
+        let part_path = part.path.clone();
+        let scanner = if verify == VerifyLevel::Full { LeafScanner::new(&part.directory) } else { None };
+        *part_slot = Some(part);
+        let limits = DiskLimits::new(&opened, db_size);
+        Ok(SnapshotWriter::start(opened, part_path, limits, scanner))
+    })
+    .await
+}
+
+/// Returns the metadata that is known before the file is read. [`finalize`] adds the name and the results of
+/// the verification.
+fn unverified_metadata(
+    view: &ClusterEvidence,
+    member: MemberId,
+    written: &WrittenSnapshot,
+) -> SnapshotMetadata {
+    let status = view.member(member).and_then(|m| m.status.as_ref());
     let members = view.members.iter().filter(|m| m.listed).map(|m| MetadataMember {
         id: m.id,
         name: m.name.raw().to_owned(),
@@ -81,16 +116,16 @@ pub(in crate::ops) async fn send(
         client_urls: raw_urls(&m.client_urls),
         learner: m.learner,
     });
-    let metadata = SnapshotMetadata {
+    SnapshotMetadata {
         file: String::new(),
-        sha256,
-        file_sha256: Some(file_sha256),
-        size: Bytes(size),
+        sha256: written.sha256.clone(),
+        file_sha256: Some(written.file_sha256.clone()),
+        size: Bytes(written.size),
         cluster_id: view.cluster_id,
-        cluster_name: Some(name_in_metadata(&view)),
+        cluster_name: Some(name_in_metadata(view)),
         taken_from: member,
         taken_at: jiff::Timestamp::now(),
-        etcd_version: m.and_then(|m| Some(m.status.as_ref()?.version.raw().to_owned())),
+        etcd_version: status.map(|status| status.version.raw().to_owned()),
         members: members.collect(),
         revision: Revision(0),
         status: None,
@@ -99,19 +134,7 @@ pub(in crate::ops) async fn send(
         verified: Verification::Unknown,
         last_drill_at: None,
         is_after_change: view.alarming_change().is_some(),
-    };
-    let options = SaveOptions { file, numbered, verify, hold_policy };
-    let is_cancelled = Arc::clone(&handle.is_cancelled);
-    let mut completed = Arc::clone(&handle.output).lock_owned().await;
-    let poll = call.poll.clone();
-    run_blocking(move || {
-        let output = finalize(&part, &poll, options, metadata, summaries.as_ref(), &is_cancelled)?;
-        // The lock must last until the file has its final name.
-        drop(locked);
-        *completed = Some(output.clone());
-        Ok(output)
-    })
-    .await
+    }
 }
 
 /// Asks the leader, because another host may have saved a snapshot since the last poll. Blocks its thread.
@@ -210,12 +233,11 @@ fn with_revision(directory: &Directory, file: &Path, revision: Revision) -> Path
     first_free(file.with_file_name(name), |file| !directory.contains(file))
 }
 
-/// Verifies a complete partial file, gives it its final name, and writes its metadata file. Sets the fields
-/// of `metadata` that come from the file: name, revision, status and the kind of verification.
+/// Verifies a complete partial file, gives it its final name, and writes its metadata file.
 fn finalize(
     part: &PartFile,
     poll: &PollHandle,
-    SaveOptions { file, numbered, verify, hold_policy }: SaveOptions,
+    options: &SaveOptions,
     mut metadata: SnapshotMetadata,
     summaries: Option<&LeafSummaries>,
     is_cancelled: &Arc<AtomicBool>,
@@ -223,30 +245,12 @@ fn finalize(
     let opened =
         part.directory.open_file(&part.path).map_err(|e| disk_error("cannot read", &part.path, &e))?;
     let snapshot = Snapshot::from_file(opened, &part.path, Arc::clone(is_cancelled)).map_err(read_error)?;
-    let damages = match verify {
-        VerifyLevel::Fast => {
-            let report = verify_fast(&snapshot);
-            metadata.revision = report.revision;
-            metadata.verified = Verification::Fast;
-            report.damages
-        }
-        VerifyLevel::Full => {
-            let report = verify_streamed(&snapshot, summaries).map_err(read_error)?;
-            metadata.revision = report.status.revision;
-            metadata.verified = Verification::Full;
-            metadata.keys_without_lease = Some(report.keys_without_lease);
-            metadata.status = Some(report.status);
-            report.damages
-        }
-    };
-    if let Some(damage) = damages.first() {
-        return Err(invalid_database(damage));
+    verify_contents(&snapshot, options.verify, summaries, &mut metadata)?;
+
+    let mut file = part.path.with_extension("");
+    if options.numbered {
+        file = with_revision(&part.directory, &with_time(&file, metadata.taken_at), metadata.revision);
     }
-    let file = &if numbered {
-        with_revision(&part.directory, &with_time(&file, metadata.taken_at), metadata.revision)
-    } else {
-        file
-    };
     metadata.file = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
     if is_cancelled.load(Ordering::Relaxed) {
         return Err(EtcdError::Cancelled { reason: "cancelled".into() });
@@ -259,24 +263,15 @@ fn finalize(
     let snapshot = snapshot.without_cancellation();
     let new = NewSnapshot {
         file: &snapshot,
-        path: file,
+        path: &file,
         metadata: Some(metadata.clone()),
         keys_without_lease: metadata.keys_without_lease,
         origin: SnapshotOrigin::Member(&|| leader_revision(poll)),
-        hold_policy,
+        hold_policy: options.hold_policy,
     };
     let report =
-        rename_part(&part.directory, &part.path, &new).map_err(|e| disk_error("cannot name", file, &e))?;
-    let keys =
-        metadata.status.as_ref().map(|s| format!(", {}", quantity(s.total_key, "key"))).unwrap_or_default();
-    let verified = if metadata.verified == Verification::Fast { "checksum" } else { "every byte" };
-    let note = format!(
-        "{} in {}, revision {}{keys}, etcd hash {}, {verified} verified",
-        metadata.size,
-        file.display(),
-        format_revision(metadata.revision),
-        &metadata.sha256[..12]
-    );
+        rename_part(&part.directory, &part.path, &new).map_err(|e| disk_error("cannot name", &file, &e))?;
+    let note = summary(&file, &metadata);
     let note = [vec![note], report.warnings].concat().join("; warning: ");
     Ok(StepStats {
         note: Some(note.into()),
@@ -285,6 +280,48 @@ fn finalize(
         is_first_snapshot: report.is_first,
         ..StepStats::default()
     })
+}
+
+/// Fails if the database is damaged. Adds the revision and the other results to `metadata`.
+fn verify_contents(
+    snapshot: &Snapshot,
+    verify: VerifyLevel,
+    summaries: Option<&LeafSummaries>,
+    metadata: &mut SnapshotMetadata,
+) -> Result<(), EtcdError> {
+    let damages = match verify {
+        VerifyLevel::Fast => {
+            let report = verify_fast(snapshot);
+            metadata.revision = report.revision;
+            metadata.verified = Verification::Fast;
+            report.damages
+        }
+        VerifyLevel::Full => {
+            let report = verify_streamed(snapshot, summaries).map_err(read_error)?;
+            metadata.revision = report.status.revision;
+            metadata.verified = Verification::Full;
+            metadata.keys_without_lease = Some(report.keys_without_lease);
+            metadata.status = Some(report.status);
+            report.damages
+        }
+    };
+    if let Some(damage) = damages.first() {
+        return Err(invalid_database(damage));
+    }
+    Ok(())
+}
+
+fn summary(file: &Path, metadata: &SnapshotMetadata) -> String {
+    let keys =
+        metadata.status.as_ref().map(|s| format!(", {}", quantity(s.total_key, "key"))).unwrap_or_default();
+    let verified = if metadata.verified == Verification::Fast { "checksum" } else { "every byte" };
+    format!(
+        "{} in {}, revision {}{keys}, etcd hash {}, {verified} verified",
+        metadata.size,
+        file.display(),
+        format_revision(metadata.revision),
+        &metadata.sha256[..12]
+    )
 }
 
 /// The checksum was right, so the member itself has the damage.
