@@ -2,7 +2,6 @@
 //!
 //! They limit a scroll position, and say what is under the mouse or the cursor.
 //! Of the keys, only enter in the explanation depends on them: it opens the finding under the cursor.
-//!
 
 use jiff::Timestamp;
 use ratatui::layout::Rect;

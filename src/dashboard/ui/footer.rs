@@ -1,9 +1,9 @@
 //! The footer: the screens, and important keys, a message or the filter.
 //!
 //! It offers at most 8 keys, in this order: help, stop, the log of a running operation, the next step of the
-//! worst finding, explain in an incident, the lab, the keys of
-//! a replay, and the keys of the screen. It leaves out a disabled key. It also leaves out a key of the screen for a
-//! change that is useless or risky during an incident.
+//! worst finding, explain in an incident, the lab, the keys of a replay, and the keys of the screen.
+//! It leaves out a disabled key. It also leaves out a key of the screen for a change that is useless or risky
+//! during an incident.
 //!
 //! Example: with a NOSPACE alarm, `R recover` follows `? help`. Without a quorum, `c compact` is not offered.
 
