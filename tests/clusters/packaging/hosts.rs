@@ -36,6 +36,10 @@ fn service(host: &TestHost, name: &str, settings: &[(&str, &str)]) -> RunOutput 
 
 /// Runs the matching line of the crontab like cron, with a minimal environment and the variables of the file.
 fn cron(host: &TestHost, words: &str) -> RunOutput {
+    cron_with_timeout(host, words, "1h")
+}
+
+fn cron_with_timeout(host: &TestHost, words: &str, timeout: &str) -> RunOutput {
     let mut env: BTreeMap<_, _> = environment(&[
         ("HOME", "/root"),
         ("LOGNAME", "root"),
@@ -50,6 +54,7 @@ fn cron(host: &TestHost, words: &str) -> RunOutput {
         env.insert(name.to_owned(), value.to_owned());
     }
     let line = lines().find(|l| l.contains(words)).unwrap();
+    let line = line.replace("--timeout 1h", &format!("--timeout {timeout}"));
     let [user, command] = line.splitn(7, ' ').skip(5).collect::<Vec<_>>().try_into().unwrap();
     assert!(user == "root" && !command.contains('%'), "cron ends the command at a percent sign: {line}");
     let start =
@@ -123,11 +128,13 @@ async fn backup_jobs_run_on_a_control_plane() {
         |text: &str| text.lines().find(|l| l.starts_with("etcdtop_snapshot_timestamp")).map(str::to_owned);
     let before = newest(&metrics());
     (1..3).for_each(|i| cluster.kill(i));
-    let failed = service(&host, "etcdtop-snapshot.service", &[("SNAPSHOT_KEEP", "--keep-last 1")]);
+    // With the included timeout, each job would wait five minutes for a member.
+    let settings = [("SNAPSHOT_KEEP", "--keep-last 1"), ("SNAPSHOT_FLAGS", "--timeout 15s")];
+    let failed = service(&host, "etcdtop-snapshot.service", &settings);
     assert_eq!(failed.code, 4, "{}", failed.all());
     assert_eq!(saved().len(), 2, "{}", failed.all());
     assert!(before.is_some() && newest(&metrics()) == before, "{}", metrics());
-    let failed_output = cron(&host, "snapshot save");
+    let failed_output = cron_with_timeout(&host, "snapshot save", "15s");
     assert!(
         failed_output.out.contains("no member responds"),
         "cron must get the error, to send it as a mail: {}",
