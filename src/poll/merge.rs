@@ -3,8 +3,8 @@
 //! - The cluster on screen is that of the first endpoint that has responded, until it is silent and a new
 //!   cluster responds. Clusters are never mixed.
 //! - The member list is the newest one, preferably from a healthy member.
-//! - Each listed member has one row, from its best endpoint: a responding one,
-//!   then one that the user has typed.
+//! - Each listed member has one row, from its best endpoint.
+//!   A responding endpoint comes first, and then an endpoint that the user has typed.
 //!   An endpoint that leads to no listed member has its own row.
 //! - "Not reachable from here" does not mean "down". If a member has never responded to this host, the
 //!   connections of the other members decide.

@@ -2,7 +2,7 @@
 //!
 //! A routine job waits while the holder of the lock shows signs of life, and gives up after 30 s without one.
 //! Signs of life of a member operation do not count.
-//! It is skipped if the holder does all of its work.
+//! The job is skipped if the holder of the lock does all of its work.
 //!
 //! Example: `defrag --yes` starts on three hosts. One job gets the lock, and defragments all members.
 //! The other two see that it renews the lock, and are skipped.

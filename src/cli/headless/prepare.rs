@@ -58,7 +58,7 @@ pub(super) struct ConfirmedRun {
     history: OperationHistory,
 }
 
-/// A plan, and what was read to make it.
+/// A plan, and the data from which it was made.
 struct Planned {
     plan: Plan,
     history: OperationHistory,

@@ -1,7 +1,7 @@
 //! Makes one finding of a cause and its effects. An effect becomes a line in the evidence of its cause.
 //!
-//! A lasting finding can explain any other. A finding that does not last can explain only another one that does not,
-//! and that was within its own time. Then the first of these cases decides:
+//! A lasting finding can explain any other. If the cause does not last, the effect must not last either, and
+//! must lie within the time of the cause. Then the first of these cases decides:
 //! 1. The row of its rule says that it explains the effect. A note explains no problem in this way.
 //! 2. The effect is not from a signal or a log: not explained.
 //! 3. The effect cannot be measured now, because its members are down: explained.

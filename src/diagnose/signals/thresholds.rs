@@ -16,7 +16,7 @@ pub const IN_USE_WARNING: u8 = 50;
 
 /// Returns how urgent a defragmentation is. Less in use is never less urgent.
 ///
-/// It is a warning if less than half of a large file is in use, or if only its free pages take it above 80% of
+/// The finding is a warning if less than half of a large file is in use, or if only its free pages take it above 80% of
 /// the quota. It is a note if it frees a good part of the file, or 5% of a quota that is nearly full.
 ///
 /// The findings and the rule `dbFragmented` share it, so the weekly job ends every such finding.

@@ -1,8 +1,8 @@
 //! Moves the leader to another voter. Rolling operations use the same step.
 //!
 //! A move needs a leader, and a target that is a healthy voter. A lag of the target only gets a warning.
-//! If etcdtop chooses the target, it takes a healthy voter. In this order, it prefers one that has the data
-//! of the majority, is not far from a quorum, has caught up, is not to be avoided, and responds fastest.
+//! If etcdtop chooses the target, it takes a healthy voter. In this order, it prefers a voter that has the
+//! data of the majority, is not far from a quorum, has caught up, is not to be avoided, and responds fastest.
 //! A change of the members takes only a voter that has caught up.
 //!
 //! Example: m1 leads. m2 has a lag, and m3 has caught up but is in a distant site. etcdtop chooses m2 if

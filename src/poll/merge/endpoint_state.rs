@@ -243,7 +243,7 @@ impl EndpointState {
         self.row.metrics_at = Some(at);
     }
 
-    /// Returns whether the endpoint has responded or failed. One that accepts TCP and does not respond has
+    /// Returns whether the endpoint has responded or failed. A hung endpoint counts as
     /// failed after `hung_timeout`, unless it waits for a slow disk.
     pub(super) fn has_result(&self, hung_timeout: Duration) -> bool {
         if self.row.state == MemberState::Connecting {

@@ -129,7 +129,7 @@ async fn poll_until_response(
             is_announced = true;
         }
         sleep(RETRY_INTERVAL).await;
-        // The URL and the certificates of an etcd can be known only from its process.
+        // The URL and the certificates of an etcd may be known only from its process.
         if current.is_for_this_host() {
             current = settings(global).unwrap_or(current);
         }

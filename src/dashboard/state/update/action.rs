@@ -105,7 +105,7 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
     }
 }
 
-/// Closes one thing: the innermost one that is open.
+/// Closes only the innermost open part of the screen.
 fn back(state: &mut State) {
     if snapshot_directory::close(state) {
         state.scroll = 0;

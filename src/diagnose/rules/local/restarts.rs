@@ -165,7 +165,7 @@ impl JudgedLog<'_> {
         let is_embedded = self.input.view.installation().row().embedded_in.is_some();
         let silent_end = if is_embedded { RunEnd::Stopped } else { RunEnd::Killed };
         let mut runs = runs_of(self.report, silent_end);
-        // A process that starts refuses connections too. One that was ready has ended.
+        // A process that starts refuses connections too. After it was ready, a refusal means its end.
         if runs.last()?.is_ready && self.member.is_some_and(|m| m.state == MemberState::Refused) {
             finish_last(&mut runs, self.report.last_line_at?, silent_end);
         }

@@ -145,7 +145,7 @@ fn past_state(state: MemberState) -> String {
     }
 }
 
-/// Returns the end of the line about a member that is the leader, or was the last one that failed.
+/// Returns the end of the line about the leader, or about the last leader that has failed.
 pub(super) fn describe_leadership(view: &ClusterView, m: &MemberView) -> &'static str {
     if m.id.is_some() && m.id == view.leader {
         return "; it is the leader";

@@ -2,8 +2,8 @@
 //! Also warns before a dangerous plan if the last snapshot is old.
 //!
 //! A snapshot needs only a member that responds, and a directory with enough space. Unless the user names the
-//! member, etcdtop prefers, in this order: the data of the majority, a voter, a healthy member, one that has
-//! caught up, a follower, and the lowest latency.
+//! member, etcdtop prefers, in this order: the data of the majority, a voter, a healthy member, a member
+//! without a lag, a follower, and the lowest latency.
 //!
 //! Example: m1 leads, m2 has a lag of 5,000 entries, and m3 is down. The snapshot is saved from m1.
 
