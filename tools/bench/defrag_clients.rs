@@ -55,7 +55,7 @@ const CASES: [Case; 7] = [
     Case { name: "small", leader_stall: 0, follower_stall: 0, setup: Setup::Plain, runs: 5 },
     Case { name: "2s", leader_stall: 2, follower_stall: 2, setup: Setup::Plain, runs: 5 },
     Case { name: "30s", follower_stall: 30, ..SLOW_LEADER },
-    SLOW_LEADER,
+    Case { runs: 3, ..SLOW_LEADER },
     Case { name: "wal", setup: Setup::SlowWal, ..SLOW_LEADER },
     Case { name: "tls", setup: Setup::Tls, ..SLOW_LEADER },
     Case { name: "auth", setup: Setup::Authentication, ..SLOW_LEADER },
@@ -65,6 +65,7 @@ const CASES: [Case; 7] = [
 #[strum(serialize_all = "kebab-case")]
 enum DefragTool {
     Etcdctl,
+    /// With `--move-leader`. Without that flag, it does the same as etcdctl.
     EtcdDefrag,
     Etcdtop,
 }
@@ -78,7 +79,7 @@ impl DefragTool {
         };
         match self {
             Self::Etcdctl => command.args(["defrag", "--cluster", "--command-timeout=600s"]),
-            Self::EtcdDefrag => command.args(["--cluster", "--command-timeout=600s"]),
+            Self::EtcdDefrag => command.args(["--cluster", "--move-leader", "--command-timeout=600s"]),
             Self::Etcdtop => command.arg("--yes"),
         };
         let output = command.args(cluster.connection_flags()).output().await?;
@@ -244,7 +245,7 @@ pub async fn compare(names: &[&str]) -> Result<()> {
         let etcdctl = measure_case(case, DefragTool::Etcdctl).await?.remove(0);
         etcdctl.print(case, "etcdctl", None);
         if has_etcd_defrag {
-            measure_case(case, DefragTool::EtcdDefrag).await?[0].print(case, "etcd-defrag", None);
+            measure_case(case, DefragTool::EtcdDefrag).await?[0].print(case, "etcd-defrag --move-leader", None);
         }
         let rows = measure_case(case, DefragTool::Etcdtop).await?;
         for (damage, tool) in rows.iter().zip(["etcdtop", "etcdtop, second run"]) {
