@@ -2,6 +2,7 @@
 
 mod certificates;
 mod laptop;
+mod liveness;
 mod namespace;
 mod prometheus;
 mod stateful_set;
