@@ -98,8 +98,12 @@ fn all_versions(text: &str) -> ClusterEvidence {
 fn expires_in(days: i64) -> ClusterEvidence {
     changed(|v| {
         let not_after = test_time().checked_add(jiff::SignedDuration::from_hours(24 * days)).unwrap();
-        v.members[0].certificate =
-            Some(PeerCertificate { subject: "CN=m1".into(), not_before: None, not_after, authority: None });
+        v.members[0].certificate = Some(PeerCertificate {
+            subject: "CN=m1".into(),
+            not_before: jiff::Timestamp::UNIX_EPOCH,
+            not_after,
+            authority: None,
+        });
     })
 }
 

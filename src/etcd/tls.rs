@@ -273,7 +273,7 @@ pub(super) fn describe(
     let authorities: Vec<_> = shown.iter().skip(1).chain(trusted).filter_map(parse).collect();
     Some(PeerCertificate {
         subject: UntrustedText::new(own.subject().to_string()),
-        not_before: jiff::Timestamp::from_second(own.validity().not_before.timestamp()).ok(),
+        not_before: jiff::Timestamp::from_second(own.validity().not_before.timestamp()).ok()?,
         not_after: expiry(&own)?,
         authority: first_to_expire(&own, &authorities),
     })

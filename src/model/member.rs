@@ -222,9 +222,7 @@ impl ClockOffset {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerCertificate {
     pub subject: UntrustedText,
-    /// `None` in old recordings.
-    #[serde(default)]
-    pub not_before: Option<Timestamp>,
+    pub not_before: Timestamp,
     pub not_after: Timestamp,
     /// Of the authorities in the handshake and in `--cacert`, this one expires first.
     pub authority: Option<CertificateAuthority>,

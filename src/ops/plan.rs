@@ -37,7 +37,6 @@ pub struct Step {
     /// Text such as `defragment m1`.
     pub title: Sentence,
     /// The expected duration of a call that has no forecast.
-    #[serde(rename = "estimate")]
     pub fixed_estimate: Option<Duration>,
     /// The expected stall of a defragmentation.
     #[serde(default, skip_serializing_if = "Option::is_none")]

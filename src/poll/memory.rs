@@ -52,7 +52,6 @@ struct Memory {
     data: Option<DirectoryStamp>,
     /// The `--data-dir` of `data`.
     data_dir: Option<PathBuf>,
-    #[serde(default)]
     installation: InstallationKind,
 }
 

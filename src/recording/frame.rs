@@ -1,7 +1,7 @@
 //! The file format: a line with the version, then the records.
 //!
 //! ```text
-//! etcdtop-recording 1.3\n
+//! etcdtop-recording 1.0\n
 //! [u32 length of the payload][u8 kind][i64 time, ns since 1970][payload][u32 CRC-32C of all of that]
 //! ```
 //!
@@ -10,7 +10,7 @@
 use jiff::Timestamp;
 
 /// The major and the minor version. A reader can open all files of its major version.
-pub(crate) const VERSION: (u16, u16) = (1, 3);
+pub(crate) const VERSION: (u16, u16) = (1, 0);
 /// Start of the first line. The version follows.
 pub const MAGIC: &str = "etcdtop-recording ";
 pub(super) const MAX_FIRST_LINE: usize = 40;
@@ -39,7 +39,7 @@ pub mod kind {
     pub const COACH: u8 = 12;
     pub const USER_ACTION: u8 = 13;
     pub const END: u8 = 14;
-    pub const KEYS: u8 = 18;
+    pub const KEYS: u8 = 15;
 }
 
 /// Returns the start of a new file, with its line break.

@@ -196,7 +196,7 @@ impl MemberDefragmentations {
             let is_inflight = scrape.sample.defrag_inflight == Some(true);
             let mut open =
                 self.open.take_if(|open| !is_inflight && m.metrics_requested_at > Some(open.to))?;
-            // A recording of an earlier version has no durations.
+            // Views from Prometheus have the count, but no durations.
             if scrape.sample.defragmentations <= last.sample.defragmentations {
                 open.state = DefragmentationState::Unfinished;
             }

@@ -120,7 +120,7 @@ fn expiry(input: &Evidence<'_>, not_before: Option<Timestamp>, not_after: Timest
 fn is_expiry_common(input: &Evidence<'_>) -> bool {
     let mut severities = input.view.members.iter().filter(|m| m.listed).map(|m| {
         let certificate = m.certificate.as_ref()?;
-        Some(expiry(input, certificate.not_before, certificate.not_after)?.severity)
+        Some(expiry(input, Some(certificate.not_before), certificate.not_after)?.severity)
     });
     input.view.member_count() > 1 && matches!(severities.all_equal_value(), Ok(Some(_)))
 }
@@ -135,7 +135,7 @@ fn certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
 fn server_certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
     for m in &input.view.members {
         let Some(certificate) = &m.certificate else { continue };
-        let Some(end) = expiry(input, certificate.not_before, certificate.not_after) else {
+        let Some(end) = expiry(input, Some(certificate.not_before), certificate.not_after) else {
             continue;
         };
         let (installation, host) = if is_expiry_common(input) {

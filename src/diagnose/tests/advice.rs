@@ -286,7 +286,7 @@ fn only_a_release_that_corrupts_data_is_a_finding() {
 
 fn certificate(days: i64, authority: Option<CertificateAuthority>) -> PeerCertificate {
     let not_after = test_time().checked_add(jiff::SignedDuration::from_hours(24 * days)).unwrap();
-    PeerCertificate { subject: "CN=m1".into(), not_before: None, not_after, authority }
+    PeerCertificate { subject: "CN=m1".into(), not_before: jiff::Timestamp::UNIX_EPOCH, not_after, authority }
 }
 
 #[test]

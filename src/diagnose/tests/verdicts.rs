@@ -70,7 +70,7 @@ fn certificate_is_judged_by_the_part_of_its_life_that_is_left() {
     ] {
         let mut view = expires_in(left);
         view.members[0].certificate.as_mut().unwrap().not_before =
-            Some(test_time() - SignedDuration::from_hours(24 * (life - left)));
+            test_time() - SignedDuration::from_hours(24 * (life - left));
         assert_eq!(verdict_of(&view), expected, "{left} of {life} days");
     }
 }

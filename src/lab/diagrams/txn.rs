@@ -169,7 +169,7 @@ mod tests {
     fn wal_put(condition: PutCondition, value: &str) -> WalPut {
         let start = &value[..value.len().min(128)];
         let put = serde_json::json!({"offset": 0, "term": 2, "index": 9, "key": STOCK_KEY, "bytes": [],
-            "value": start, "value_size": value.len(), "condition": condition});
+            "value": start, "value_size": value.len(), "condition": condition, "request_id": 0});
         serde_json::from_value(put).unwrap()
     }
 

@@ -132,7 +132,6 @@ pub struct StockWrite {
     /// `None` if the value was not written.
     pub revision: Option<Revision>,
     /// One of [`SHOPS`]. `None` for the first stock, and for a write of another client.
-    #[serde(default)]
     pub shop: Option<String>,
 }
 

@@ -37,7 +37,7 @@ pub struct StepTime {
     pub finished_at: Option<Timestamp>,
 }
 
-/// A line in the log of an operation. Older recordings store it as a list, so the order of the fields stays.
+/// A line in the log of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OperationLine {
     pub at: Timestamp,
@@ -388,11 +388,5 @@ mod tests {
         assert_eq!(severities, [Severity::Note, Severity::Note, Severity::Critical, Severity::Warning]);
         let outcomes: Vec<_> = operation.log.into_iter().map(|line| line.outcome).collect();
         assert_eq!(outcomes, [None, Some(StepOutcome::Done), Some(failed), None]);
-    }
-
-    #[test]
-    fn line_of_an_older_recording_is_read() {
-        let line: OperationLine = serde_json::from_value(serde_json::json!([test_time(), "text"])).unwrap();
-        assert_eq!(line, OperationLine::new(test_time(), "text".into()));
     }
 }

@@ -182,7 +182,7 @@ mod tests {
         [("a.db", FILE), ("b.db", FILE)].map(|(name, bytes)| {
             let mut saved = crate::testing::listing().snapshots.remove(0);
             saved.path = directory.join(name);
-            saved.metadata.as_mut().unwrap().cluster_name = Some("prod-eu1".into());
+            saved.metadata.as_mut().unwrap().cluster_name = "prod-eu1".into();
             std::fs::write(&saved.path, bytes).unwrap();
             saved.metadata.as_mut().unwrap().revision = crate::snapshot::verify_fast(&open(&saved)).revision;
             saved

@@ -131,10 +131,8 @@ impl SavedSnapshot {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DirectoryListing {
     /// The newest snapshot comes first.
-    #[serde(default)]
     pub snapshots: Vec<SavedSnapshot>,
     /// Unfinished snapshots: another process is writing them, or was killed.
-    #[serde(default)]
     pub partial_files: Vec<PathBuf>,
 }
 

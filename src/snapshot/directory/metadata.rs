@@ -65,13 +65,12 @@ pub struct SnapshotMetadata {
     /// SHA-256 of the database in hex. The trailer of the snapshot has the same one.
     pub sha256: String,
     /// SHA-256 of the whole file, as `sha256sum` prints it.
-    pub file_sha256: Option<String>,
+    pub file_sha256: String,
     /// The size does not include the trailer.
     pub size: Bytes,
     pub cluster_id: Option<ClusterId>,
     /// Context that selected the cluster, or else its short name.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cluster_name: Option<String>,
+    pub cluster_name: String,
     pub taken_from: MemberId,
     /// The member had sent the last byte at this time.
     pub taken_at: Timestamp,
@@ -178,16 +177,15 @@ impl SnapshotMetadata {
     /// Returns the id and the name of the cluster. Two clusters can have the same id, so snapshots are of one
     /// cluster only if both are equal, or if their data proves it.
     pub(crate) fn cluster(&self) -> (Option<ClusterId>, String) {
-        let name = self.cluster_name.clone().or_else(|| self.cluster_id.map(ClusterId::short_name));
-        (self.cluster_id, name.unwrap_or_default())
+        (self.cluster_id, self.cluster_name.clone())
     }
 
     /// Returns whether the snapshot can be of the cluster with this id and name.
     /// Two contexts are two clusters, but a save without a context can be of either.
     pub(crate) fn is_of_cluster(&self, id: Option<ClusterId>, name: &str) -> bool {
-        let (own_id, own_name) = self.cluster();
+        let own_name = self.cluster_name.as_str();
         let without_context = id.map(ClusterId::short_name).unwrap_or_default();
-        own_id == id && (own_name == name || own_name == without_context || name == without_context)
+        self.cluster_id == id && (own_name == name || own_name == without_context || name == without_context)
     }
 
     /// Returns whether a file has the checksum of the snapshot at the right position.
@@ -207,30 +205,6 @@ impl SnapshotMetadata {
         hidden_path(snapshot, ".json")
     }
 
-    /// Earlier releases wrote `a.db.json`. Other programs use that name too.
-    pub fn old_path_of(snapshot: &Path) -> PathBuf {
-        files::with_suffix(snapshot, ".json")
-    }
-
-    fn has_old_name(directory: &Directory, snapshot: &Path) -> bool {
-        directory.open_file(&Self::old_path_of(snapshot)).and_then(read_json::<Self>).is_ok()
-    }
-
-    /// Returns the path from which the metadata is read.
-    pub(super) fn stored_path(directory: &Directory, snapshot: &Path) -> PathBuf {
-        let path = Self::path_of(snapshot);
-        if !directory.contains(&path) && Self::has_old_name(directory, snapshot) {
-            return Self::old_path_of(snapshot);
-        }
-        path
-    }
-
-    pub(super) fn remove_with_old_name(directory: &Directory, snapshot: &Path) {
-        if Self::has_old_name(directory, snapshot) {
-            let _ = directory.remove(&Self::old_path_of(snapshot));
-        }
-    }
-
     /// Ignores a time in the future: a wrong clock would hide missing drills for years.
     pub(super) fn drill_time(&self) -> Option<Timestamp> {
         self.last_drill_at.filter(|at| !is_in_future(*at))
@@ -242,7 +216,7 @@ impl SnapshotMetadata {
     }
 
     pub(super) fn store_in(&self, directory: &Directory, snapshot: &Path) -> io::Result<()> {
-        let path = Self::stored_path(directory, snapshot);
+        let path = Self::path_of(snapshot);
         directory.write(&path, |new| {
             new.write_all(self.to_json()?.as_bytes())?;
             if let Ok(old) = directory.link_stat(&path)
@@ -283,7 +257,7 @@ impl SnapshotMetadata {
     /// This does not prove a change of the contents: a copy can have another time than its original.
     pub(super) fn is_older_than(directory: &Directory, snapshot: &Path) -> bool {
         modified_at(directory, snapshot)
-            .zip(modified_at(directory, &Self::stored_path(directory, snapshot)))
+            .zip(modified_at(directory, &Self::path_of(snapshot)))
             .is_some_and(|(snapshot, metadata)| snapshot > metadata)
     }
 
@@ -302,10 +276,7 @@ impl SnapshotMetadata {
         open: impl Fn(&Path) -> io::Result<File>,
     ) -> Result<Option<Self>, MetadataError> {
         let metadata: Self = match open(&Self::path_of(snapshot)) {
-            Err(e) if e.kind() == ErrorKind::NotFound => {
-                let Ok(old) = open(&Self::old_path_of(snapshot)).and_then(read_json) else { return Ok(None) };
-                old
-            }
+            Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
             file => read_json(file?)?,
         };
         let name = snapshot.file_name().unwrap_or_default().to_string_lossy();
@@ -359,7 +330,7 @@ mod tests {
         let mut json = serde_json::to_value(metadata).unwrap();
         json["file"] = "a.db".into();
         json["verified"] = "newer".into();
-        let (snapshot, path) = (directory.path().join("a.db"), directory.path().join("a.db.json"));
+        let (snapshot, path) = (directory.path().join("a.db"), directory.path().join(".a.db.json"));
         fs::write(&snapshot, "").unwrap();
         fs::write(&path, json.to_string()).unwrap();
         fs::File::open(&path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();

@@ -149,11 +149,10 @@ fn files_at_target(directory: &Directory, file: &Path) -> io::Result<Vec<SavedSn
 }
 
 fn rename_snapshot(directory: &Directory, file: &Path, new_name: &Path) -> io::Result<()> {
-    let metadata = SnapshotMetadata::stored_path(directory, file);
     directory.rename(file, new_name)?;
     // Both may be missing. Retention removes no snapshot without metadata, so that file comes last.
     let _ = directory.rename(&Hold::path_of(file), &Hold::path_of(new_name));
-    let _ = directory.rename(&metadata, &SnapshotMetadata::path_of(new_name));
+    let _ = directory.rename(&SnapshotMetadata::path_of(file), &SnapshotMetadata::path_of(new_name));
     Ok(())
 }
 
@@ -161,7 +160,6 @@ fn rename_snapshot(directory: &Directory, file: &Path, new_name: &Path) -> io::R
 pub(super) fn remove_hidden_files(directory: &Directory, snapshot: &Path) {
     let _ = directory.remove(&SnapshotMetadata::path_of(snapshot));
     let _ = directory.remove(&Hold::path_of(snapshot));
-    SnapshotMetadata::remove_with_old_name(directory, snapshot);
 }
 
 /// A user or a script that removes snapshots does not see their hidden files.

@@ -20,13 +20,10 @@ pub struct WalPut {
     pub key: UntrustedText,
     pub value: UntrustedText,
     /// In bytes. `value` has only the start of a long value.
-    #[serde(default)]
     pub value_size: u64,
     /// Encoded `raftpb.Entry`.
     pub bytes: Vec<u8>,
-    #[serde(default)]
     pub condition: PutCondition,
-    #[serde(default)]
     request_id: u64,
 }
 

@@ -96,19 +96,6 @@ async fn script_that_keeps_the_newest_file_keeps_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metadata_file_with_the_old_name_is_read_and_pruned() {
-    let host = SavingHost::new().await;
-    host.expect("mkdir b; etcdtop snapshot save b/1.db --context=prod; mv b/.1.db.json b/1.db.json", 0, "");
-    assert_eq!(host.metadata("b/1.db").file, "1.db");
-    host.expect(
-        "etcdtop snapshot save b/2.db --context=prod; etcdtop snapshot prune b --keep-last=1 -y",
-        0,
-        "",
-    );
-    assert_eq!(host.names("b"), [".2.db.json", "2.db"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn snapshot_of_etcdctl_under_a_used_name_is_not_damaged() {
     let host = SavingHost::new().await;
     host.expect(&format!("{SAVE} --context=prod; etcdtop snapshot save t.db --context=prod"), 0, "");

@@ -34,7 +34,7 @@ fn metadata(name: &str) -> String {
     let (data, sum) = SNAPSHOT.split_at(SNAPSHOT.len() - 32);
     let sum: String = sum.iter().map(|byte| format!("{byte:02x}")).collect();
     format!(
-        r#"{{"file":"{name}","sha256":"{sum}","file_sha256":null,"size":{},"cluster_id":"cdf818194e3a8c32",
+        r#"{{"file":"{name}","sha256":"{sum}","file_sha256":"{sum}","size":{},"cluster_id":"cdf818194e3a8c32","cluster_name":"prod",
 "taken_from":"8e9e05c52164694d","taken_at":"2026-12-17T02:00:00Z","etcd_version":"3.6.5","revision":8,"verified":"full",
 "members":[{{"id":"8e9e05c52164694d","name":"m1","peer_urls":["http://a:2380"],"client_urls":["http://a:2379"],"learner":false}}],
 "status":{{"hash":4023032377,"revision":8,"totalKey":98,"totalEntries":213,"totalSize":81920,"version":"3.6.0"}}}}"#,

@@ -226,10 +226,10 @@ fn hostile_snapshot(directory: &Path) -> String {
     let metadata = json!({
         "file": name, "sha256": trailer, "file_sha256": HOSTILE_TEXT, "size": bytes.len() - 32, "cluster_id": "0000000000000009",
         "taken_from": "0000000000000001", "taken_at": "2026-01-01T00:00:00Z", "etcd_version": HOSTILE_TEXT, "members": [member],
-        "revision": 5, "status": null, "verified": format!("full{HOSTILE_TEXT}")
+        "cluster_name": HOSTILE_TEXT, "revision": 5, "status": null, "verified": format!("full{HOSTILE_TEXT}")
     });
     std::fs::write(directory.join(&name), bytes).unwrap();
-    std::fs::write(directory.join(format!("{name}.json")), metadata.to_string()).unwrap();
+    std::fs::write(directory.join(format!(".{name}.json")), metadata.to_string()).unwrap();
     std::fs::write(directory.join(format!("{name}.part")), "").unwrap();
     std::fs::write(directory.join(format!("other{name}")), "no snapshot").unwrap();
     directory.join(name).to_str().unwrap().to_owned()

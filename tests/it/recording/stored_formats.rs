@@ -27,7 +27,7 @@ fn stored_journal_is_read_and_can_be_resumed() {
 fn stored_metadata_is_read_and_written_unchanged() {
     let saved = list(Path::new(DIRECTORY)).unwrap().snapshots.remove(0);
     assert!(!saved.is_damaged, "{saved:?}");
-    let stored = std::fs::read(format!("{DIRECTORY}/prod.db.json")).unwrap();
+    let stored = std::fs::read(format!("{DIRECTORY}/.prod.db.json")).unwrap();
     assert_eq!(
         serde_json::to_value(saved.metadata).unwrap(),
         serde_json::from_slice::<Value>(&stored).unwrap()

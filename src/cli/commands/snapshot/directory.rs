@@ -86,9 +86,9 @@ impl<'a> SnapshotRow<'a> {
             decision: None,
             is_damaged: saved.is_damaged,
             is_held: saved.is_held(),
-            context: metadata.and_then(|m| {
-                m.cluster_name.clone().filter(|name| m.cluster_id.is_some_and(|id| *name != id.short_name()))
-            }),
+            context: metadata
+                .filter(|m| m.cluster_id.is_some_and(|id| m.cluster_name != id.short_name()))
+                .map(|m| m.cluster_name.clone()),
         }
     }
 

@@ -66,7 +66,7 @@ pub(super) fn run_command(settings: &Settings, args: &DrillArgs, format: OutputF
 fn cluster_label(settings: &Settings, file: Option<&Path>) -> Option<String> {
     let context = settings.context.as_ref().map(|context| context.value.clone());
     match file.and_then(SnapshotMetadata::read_valid) {
-        Some(metadata) if context.is_none() || metadata.cluster_name != context => {
+        Some(metadata) if context.as_ref() != Some(&metadata.cluster_name) => {
             metadata.cluster_id.map(|id| id.to_string())
         }
         _ => context,

@@ -85,16 +85,8 @@ impl RemoteListing<'_> {
         Ok(serde_json::from_str(&self.remote.read(name).await?).ok())
     }
 
-    fn metadata_name(&self, snapshot: &Path) -> Option<PathBuf> {
-        let names = [SnapshotMetadata::path_of(snapshot), SnapshotMetadata::old_path_of(snapshot)];
-        names.into_iter().find(|name| self.names.contains(name))
-    }
-
     async fn read_snapshot(&self, name: &Path) -> Result<SavedSnapshot> {
-        let metadata: Option<SnapshotMetadata> = match self.metadata_name(name) {
-            Some(name) => self.read_json(&name).await?,
-            None => None,
-        };
+        let metadata: Option<SnapshotMetadata> = self.read_json(&SnapshotMetadata::path_of(name)).await?;
         let hold = self.read_json(&Hold::path_of(name)).await?;
         let mut saved = SavedSnapshot { path: name.to_owned(), hold, ..SavedSnapshot::default() };
         saved.has_unreadable_hold = saved.hold.is_none() && self.names.contains(&Hold::path_of(name));
@@ -116,7 +108,7 @@ impl RemoteListing<'_> {
         let mut saved = Vec::new();
         let mut searches_left = MAX_SEARCHED_FILES;
         for name in newest_first {
-            let is_searched = searches_left > 0 && self.metadata_name(name).is_some();
+            let is_searched = searches_left > 0 && self.names.contains(&SnapshotMetadata::path_of(name));
             if !is_searched && name != new.path && !self.names.contains(&Hold::path_of(name)) {
                 continue;
             }
@@ -137,10 +129,9 @@ impl RemoteListing<'_> {
     /// Returns the files of the snapshot `from` that exist, each with its name for the snapshot `to`.
     async fn renames(&self, from: &Path, to: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
         let mut renames = vec![(from.to_owned(), to.to_owned()), (Hold::path_of(from), Hold::path_of(to))];
-        if let Some(name) = self.metadata_name(from)
-            && self.read_json::<SnapshotMetadata>(&name).await?.is_some()
-        {
-            renames.push((name, SnapshotMetadata::path_of(to)));
+        let metadata = SnapshotMetadata::path_of(from);
+        if self.read_json::<SnapshotMetadata>(&metadata).await?.is_some() {
+            renames.push((metadata, SnapshotMetadata::path_of(to)));
         }
         renames.retain(|(name, _)| self.names.contains(name));
         Ok(renames)

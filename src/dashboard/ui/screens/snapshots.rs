@@ -155,7 +155,7 @@ fn details(state: &State, saved: &SavedSnapshot) -> Vec<(&'static str, StyledLin
             fields.push(field("cluster", format!("{cluster}: {}{other}", members.join(", ")), PLAIN));
             // etcd's own checksum does not cover itself, so `sha256sum` prints another one.
             fields.push(field("etcd hash", metadata.sha256.clone(), MUTED));
-            fields.extend(metadata.file_sha256.iter().map(|sum| field("sha256sum", sum, MUTED)));
+            fields.push(field("sha256sum", metadata.file_sha256.clone(), MUTED));
         }
     }
     let path = shell_quoted(&saved.path.display().to_string());

@@ -56,8 +56,8 @@ fn diagrams() -> [(&'static str, Value); 7] {
             "logged_after": logged, "committed_after": applied, "applied_after": applied})
     };
     let members = [progress("m1", 10, Some(20)), progress("m2", 10, Some(20)), progress("m3", 1_200, None)];
-    let entry =
-        json!({"offset": 912, "term": 2, "index": 9, "key": "k", "value": "hi", "bytes": b"\x08\x02k\x1bhi"});
+    let entry = json!({"offset": 912, "term": 2, "index": 9, "key": "k", "value": "hi", "value_size": 2,
+        "bytes": b"\x08\x02k\x1bhi", "condition": "always", "request_id": 0});
     let (new, old) = (json!({"value": ["20", 3]}), json!({"value": ["10", 2]}));
     let reads = [
         json!({"name": "m1", "serializable": new, "linearizable": new, "watch": new}),

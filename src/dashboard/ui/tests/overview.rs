@@ -308,8 +308,12 @@ fn earlier_certificate_is_not_called_valid_after_a_failed_handshake() {
     let failed = with_state(healthy(3), 0, MemberState::Tls, "the server's certificate has expired");
     for (mut view, is_valid) in [(healthy(3), true), (failed, false)] {
         let not_after = view.at + Duration::from_secs(100 * 86_400);
-        let certificate =
-            PeerCertificate { subject: "m1".into(), not_before: None, not_after, authority: None };
+        let certificate = PeerCertificate {
+            subject: "m1".into(),
+            not_before: jiff::Timestamp::UNIX_EPOCH,
+            not_after,
+            authority: None,
+        };
         view.members[0].certificate = Some(certificate);
         let mut s = state(&[view]);
         press(&mut s, "2 enter");

@@ -363,11 +363,10 @@ fn interrupted_replacement_is_offered_until_its_new_member_is_promoted() {
 }
 
 #[test]
-fn plain_texts_of_an_older_journal_are_read_as_escaped_words() {
+fn control_characters_in_a_journal_are_escaped() {
     let view = healthy(3);
     let mut journal = interrupted_journal(&view);
-    let older = r#""title":"Roll\u001b[2J","member_name":"cp1","full_names":{"cp1":"cp1.lan"}"#;
-    journal[0] = journal[0].replace(r#""title":"Roll""#, older);
+    journal[0] = journal[0].replace(r#""title":"Roll""#, r#""title":"Roll\u001b[2J""#);
     let history = read_journal(&view, &journal);
     assert_eq!(history.resumable_operation().unwrap().title, r"Roll\x1b[2J");
 }

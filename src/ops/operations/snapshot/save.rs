@@ -119,10 +119,10 @@ fn unverified_metadata(
     SnapshotMetadata {
         file: String::new(),
         sha256: written.sha256.clone(),
-        file_sha256: Some(written.file_sha256.clone()),
+        file_sha256: written.file_sha256.clone(),
         size: Bytes(written.size),
         cluster_id: view.cluster_id,
-        cluster_name: Some(name_in_metadata(view)),
+        cluster_name: name_in_metadata(view),
         taken_from: member,
         taken_at: jiff::Timestamp::now(),
         etcd_version: status.map(|status| status.version.raw().to_owned()),

@@ -14,14 +14,14 @@ fn snapshot(hours_ago: u64, cluster: u64, is_verified: bool) -> SavedSnapshot {
     let side = SnapshotMetadata {
         file: String::new(),
         sha256: String::new(),
-        file_sha256: None,
+        file_sha256: String::new(),
         last_drill_at: None,
         is_after_change: false,
         keys_without_lease: None,
         loss_count: 0,
         size: Bytes(0),
         cluster_id: Some(ClusterId(cluster)),
-        cluster_name: None,
+        cluster_name: ClusterId(cluster).short_name(),
         taken_from: MemberId(1),
         taken_at,
         etcd_version: None,
@@ -118,7 +118,7 @@ fn last_snapshots_are_those_with_the_highest_revisions() {
 fn each_context_keeps_its_own_snapshots() {
     let mut saved = [0, 1, 2, 3].map(|hours_ago| snapshot(hours_ago, 1, true));
     for (s, name) in saved.iter_mut().zip(["west", "west", "west", "east"]) {
-        s.metadata.as_mut().unwrap().cluster_name = Some(name.into());
+        s.metadata.as_mut().unwrap().cluster_name = name.into();
     }
     assert_eq!(kept(&saved, LAST), ["/1-0.db", "/1-3.db"]);
 }
