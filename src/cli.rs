@@ -50,6 +50,7 @@ mod headless;
 mod help;
 mod logging;
 mod manual;
+mod other_tools;
 mod output;
 mod plugin;
 mod runtime;
@@ -70,6 +71,8 @@ use commands::keys::{self, get};
 use commands::maintain::{alarms, check, compact, defrag, delete, member, move_leader, recover};
 use commands::snapshot::{self, SnapshotCommand};
 use commands::{config, dashboard, diagnose, fleet, lab, record, replay};
+use global_args::GlobalArgs;
+use other_tools::{CommandLine, unread_name};
 
 /// Runs the command. Prints its error, if any, on standard error.
 pub fn run(cli: &Cli) -> Exit {
@@ -123,10 +126,7 @@ fn run_command(cli: &Cli) -> Result<Exit> {
     }
     cli.check_plugin_flags()?;
     if !matches!(cli.command, Some(Command::Flags | Command::Completions { .. } | Command::Man { .. })) {
-        let variables = std::env::vars_os().filter(|(_, value)| !value.is_empty());
-        for warning in check_variables(variables.filter_map(|(name, _)| name.into_string().ok()))? {
-            warning!("{warning}");
-        }
+        warn_about_unused_input(global)?;
     }
     if !matches!(cli.command, None | Some(Command::Lab(_) | Command::Replay(_) | Command::Record(_))) {
         output::activity_line::start();
@@ -165,6 +165,26 @@ fn run_command(cli: &Cli) -> Result<Exit> {
         Command::Completions { shell } => manual::print_completions(*shell),
         Command::Man { dir } => manual::man(dir.as_deref()),
     }
+}
+
+fn warn_about_unused_input(global: &GlobalArgs) -> Result<()> {
+    if global.debug == Some(true) {
+        warning!("--debug has no effect: use --log-file FILE, with RUST_LOG=debug");
+    }
+    let variables = std::env::vars_os().filter(|(_, value)| !value.is_empty());
+    let names: Vec<_> = variables.filter_map(|(name, _)| name.into_string().ok()).collect();
+    // Most runs have no such variable, and need no second grammar.
+    if names.iter().any(|name| unread_name(name).is_some()) {
+        let grammar = Cli::grammar();
+        let line = CommandLine::new(&grammar, std::env::args_os().collect());
+        for warning in names.iter().filter_map(|name| line.check_variable(&grammar, name)) {
+            warning!("{warning}");
+        }
+    }
+    for warning in check_variables(names)? {
+        warning!("{warning}");
+    }
+    Ok(())
 }
 
 fn run_for_fleet(cli: &Cli) -> Result<Exit> {

@@ -3,8 +3,8 @@
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-use clap::error::{ContextKind, ContextValue};
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum, ValueHint};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum, ValueHint};
 use clap_complete::Shell;
 
 use super::commands::config::ConfigCommand;
@@ -29,6 +29,7 @@ use super::commands::snapshot::SnapshotCommand;
 use super::exit::PluginStatus;
 use super::global_args::{GlobalArgs, is_cluster_flag};
 use super::help::{with_short_help, without_rare_flags};
+use super::other_tools::CommandLine;
 use super::output::set_color;
 use super::plugin::given_flags;
 use crate::config::{ColorChoice, env};
@@ -90,8 +91,7 @@ impl Cli {
         set_color(early_color());
         // The help texts need all commands to be built, so etcdtop prepares them only if it prints a help or
         // an error.
-        let matches = Self::grammar().try_get_matches().or_else(|_| grammar_of_this_run().try_get_matches());
-        let mut matches = matches.unwrap_or_else(|e| exit_with(&e));
+        let mut matches = Self::grammar().try_get_matches().unwrap_or_else(|e| parse_again(&e));
         let mut cli = Self::from_arg_matches_mut(&mut matches)
             .unwrap_or_else(|e| exit_with(&e.format(&mut grammar_of_this_run())));
         cli.global.plugin.is_active = is_started_by_kubectl() && cli.other_cluster_source().is_none();
@@ -151,6 +151,15 @@ impl Cli {
     }
 }
 
+/// Accepts the flags of a command before it. Otherwise prints the help or the error, and exits.
+fn parse_again(first_error: &clap::Error) -> ArgMatches {
+    if first_error.kind() != ErrorKind::UnknownArgument {
+        return grammar_of_this_run().try_get_matches().unwrap_or_else(|e| exit_with(&e));
+    }
+    let arguments = CommandLine::new(&Cli::grammar(), std::env::args_os().collect()).arguments;
+    grammar_of_this_run().try_get_matches_from(arguments).unwrap_or_else(|e| exit_with(&e))
+}
+
 /// Returns the command line with the program name and the help that this run needs.
 fn grammar_of_this_run() -> clap::Command {
     let grammar = with_program_name(Cli::grammar(), std::env::args_os().next().as_deref());
@@ -182,8 +191,14 @@ fn exit_with(e: &clap::Error) -> ! {
     if !e.use_stderr() {
         e.exit();
     }
-    // If the message cannot be printed, the exit code is enough.
-    let _ = e.print();
+    let messages = CommandLine::new(&Cli::grammar(), std::env::args_os().collect()).explain(e);
+    if messages.is_empty() {
+        // If the message cannot be printed, the exit code is enough.
+        let _ = e.print();
+    }
+    for message in messages {
+        failure!("{message}");
+    }
     // `std::env::args` would panic on a file name that is not UTF-8.
     let arguments = std::env::args_os().skip(1).map(|a| a.to_string_lossy().into_owned());
     let arguments: Vec<_> = arguments.collect();
@@ -207,6 +222,9 @@ fn suggest(invalid: &str, arguments: &[String]) -> Option<String> {
     }
     if arguments.iter().any(|a| a == "hashkv") {
         return Some("diagnose --hashkv".into());
+    }
+    if invalid == "version" {
+        return Some("--version".into());
     }
     if matches!(invalid, "put" | "watch" | "txn" | "lease" | "user" | "role" | "auth") {
         return Some("etcdctl, which puts keys and changes users; etcdtop does not".into());

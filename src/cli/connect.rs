@@ -90,6 +90,16 @@ pub fn output_format(settings: &Settings) -> OutputFormat {
     settings.output.as_ref().map_or(OutputFormat::Table, |o| o.value)
 }
 
+/// The value of `--write-out`, for a command that prints the output of etcdctl.
+pub fn write_out(global: &GlobalArgs) -> Option<String> {
+    global.output.clone().or_else(|| env("ETCDCTL_WRITE_OUT"))
+}
+
+/// Like [`output_format`], for a command that prints the JSON of etcdctl.
+pub fn etcdctl_format(global: &GlobalArgs, settings: &Settings) -> OutputFormat {
+    if write_out(global).as_deref() == Some("json") { OutputFormat::Json } else { output_format(settings) }
+}
+
 /// The connection options. Asks for the password if it is missing and there is a terminal.
 pub fn access(settings: &Settings) -> Result<ConnectionOptions> {
     ConnectionOptions::with_prompt(settings, |user| {

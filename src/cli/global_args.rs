@@ -71,7 +71,7 @@ pub struct GlobalArgs {
     #[arg(long, global = true, hide = true, num_args = 0..=1, require_equals = true)]
     pub insecure_discovery: Option<bool>,
     /// A flag of etcdctl, without an effect: use --log-file
-    #[arg(long, global = true, hide = true, num_args = 0..=1, require_equals = true)]
+    #[arg(long, global = true, hide = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub debug: Option<bool>,
     /// Skip the verification of server certificates
     #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]

@@ -24,6 +24,7 @@ use crate::model::endpoint::Address;
 use crate::model::keys::permission::{KeyPermission, UserRole};
 use crate::model::keys::record::StoredKey;
 use crate::model::member::PeerCertificate;
+use crate::model::membership::MemberList;
 use crate::model::{
     Bytes, ClusterId, Endpoint, KeyRecord, ListedMember, MemberId, MemberStatus, RaftIndex, Revision, Term,
     UntrustedText,
@@ -157,7 +158,14 @@ impl Connection {
     /// Reads `Cluster.MemberList` from this member's own copy (not linearizable), so it works without a
     /// quorum.
     pub async fn members(&self, limit: Duration) -> Result<Vec<ListedMember>, EtcdError> {
+        Ok(self.member_list(limit).await?.members)
+    }
+
+    /// Like [`Self::members`], with the header of the response.
+    pub(crate) async fn member_list(&self, limit: Duration) -> Result<MemberList, EtcdError> {
         let reply = self.call(limit, self.client.cluster().member_list()).await?;
+        let (cluster, member, term) =
+            reply.header().map(|h| (h.cluster_id(), h.member_id(), h.raft_term())).unwrap_or_default();
         let members = reply.members().iter().map(|m| ListedMember {
             id: MemberId(m.id()),
             name: UntrustedText::from(m.name()),
@@ -165,7 +173,12 @@ impl Connection {
             client_urls: m.client_urls().iter().map(|url| url.as_str().into()).collect(),
             learner: m.is_learner(),
         });
-        Ok(members.collect())
+        Ok(MemberList {
+            cluster_id: ClusterId(cluster),
+            member_id: MemberId(member),
+            raft_term: Term(term),
+            members: members.collect(),
+        })
     }
 
     /// Reads a key that does not exist, and returns the duration. The read goes through the leader and a

@@ -4,8 +4,16 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::ids::MemberId;
+use super::ids::{ClusterId, MemberId, Term};
 use super::text::UntrustedText;
+
+/// The response of the member `member_id` to `Cluster.MemberList`.
+pub struct MemberList {
+    pub cluster_id: ClusterId,
+    pub member_id: MemberId,
+    pub raft_term: Term,
+    pub members: Vec<ListedMember>,
+}
 
 /// An entry of the response to `Cluster.MemberList`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

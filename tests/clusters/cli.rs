@@ -8,5 +8,6 @@ mod etcdctl_scripts;
 mod fleet;
 pub mod headless;
 mod member_names;
+mod pasted_flags;
 mod printed_commands;
 mod routine_jobs;

@@ -2,5 +2,6 @@
 
 pub mod endpoint;
 pub mod health;
+pub mod member_json;
 pub mod status;
 pub mod upgrade_check;

@@ -79,6 +79,7 @@ pub struct RollingArgs {
     pub move_leader: Option<bool>,
     /// Disarm NOSPACE only below this fraction of the quota
     #[arg(long, value_name = "SHARE", default_value = "0.9", value_hint = ValueHint::Other, value_parser = parse_share)]
+    #[arg(alias = "disalarm-threshold")]
     disarm_threshold: Permille,
     /// Stop if a defragmentation blocks a member for longer than this
     #[arg(long, value_name = "DURATION", value_hint = ValueHint::Other, value_parser = parse_positive_duration)]

@@ -28,6 +28,6 @@ pub use guided::{GuidedRecovery, GuidedRequest};
 pub use manual::ManualRecovery;
 pub use plan::{RestoreAction, RestoreDecision, RestorePlan};
 pub use report::RestoreReport;
-pub use request::{RestoreId, RestoreRequest};
+pub use request::{PastedFlags, RestoreId, RestoreRequest};
 pub use survivor::Survivor;
 pub use target::{MemberRestore, RestoreError};

@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::common::job::JobHost;
 use crate::common::run::{json, program, run_with};
 use crate::common::wait_for;
-use crate::support::cluster::{TestCluster, binaries};
+use crate::support::cluster::{TestCluster, binaries, test_each_version};
 
 fn words(text: &str) -> Vec<&str> {
     text.split_whitespace().collect()
@@ -45,6 +45,23 @@ async fn endpoint_status_prints_the_values_of_etcdctl() {
         }
     }
 }
+
+async fn compare_member_list(version: &str) {
+    let options = SandboxOptions { members: 1, version: Some(version.into()), ..SandboxOptions::default() };
+    let cluster = TestCluster::start(options).await;
+    // A learner that has not started has other fields than a voter.
+    cluster.etcdctl(&words("member add new --learner --peer-urls=http://127.0.0.1:1"));
+    let theirs = cluster.etcdctl(&words("member list -w json"));
+    let endpoints = format!("--endpoints=127.0.0.1:1,{}", cluster.endpoints_text());
+    for ours in [
+        run_with(&["member", "list", &endpoints, "-w", "json"], &[]),
+        run_with(&["member", "list", &endpoints], &[("ETCDCTL_WRITE_OUT", "json")]),
+    ] {
+        assert_eq!((ours.code, ours.out.trim()), (0, theirs.trim()), "{}", ours.err);
+    }
+}
+
+test_each_version!(member_list_prints_the_json_of_etcdctl, compare_member_list);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn endpoint_health_judges_only_the_named_endpoints() {
@@ -113,6 +130,7 @@ async fn side_concern_stops_no_job() {
             "unknown variable ETCDTOP_VERSION",
             "did you mean ETCDTOP_COLOR",
             "the default is used",
+            "--debug has no effect",
             "Prometheus is not used",
         ] {
             assert!(messages.contains(warning), "{job}: no {warning:?} in {messages}");

@@ -22,6 +22,9 @@ fn wrong_usage_exits_2_and_names_the_argument() {
         (&["lab", "--members", "12"], "12"),
         (&["lab", "--endpoints", "10.0.0.1:2379"], "--endpoints"),
         (&["nonsense"], "nonsense"),
+        (&["get", "/", "--prefix", "--keys-only"], "keys --list"),
+        (&["--prefix", "get", "/", "--count-only=true"], "keys PREFIX"),
+        (&["defrag", "--compaction=false"], "--compaction takes no value"),
     ] {
         let output = run(args);
         assert_eq!(output.code, 2, "{args:?}: {}", output.all());
@@ -39,6 +42,7 @@ fn other_errors_do_not_exit_2() {
     let metrics = metrics.to_str().unwrap();
     for (args, code) in [
         (&["status"][..], 4),
+        (&["member", "list", "-w", "json"], 4),
         (&["snapshot", "save"], 4),
         (&["defrag", "--yes", "--metrics-file", metrics], 4),
         (&["health"], 3),

@@ -10,12 +10,11 @@ use color_eyre::eyre::{bail, eyre};
 use itertools::Itertools;
 use serde_json::{Value, json};
 
-use crate::cli::connect::{output_format, poll_cluster, settings_and_access};
+use crate::cli::connect::{etcdctl_format, poll_cluster, settings_and_access, write_out};
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
 use crate::cli::output::{or_dash, prefixed, print_result};
 use crate::cli::runtime::run_async;
-use crate::config::{OutputFormat, env};
 use crate::etcd::Dialer;
 use crate::model::text::printable;
 use crate::model::{Bytes, Endpoint, MemberState, MemberStatus, MemberView, Term};
@@ -59,9 +58,6 @@ struct EndpointReport {
 
 pub fn run(global: &GlobalArgs, args: &EndpointArgs) -> Result<Exit> {
     let (settings, access) = settings_and_access(global)?;
-    let write_out = global.output.clone().or_else(|| env("ETCDCTL_WRITE_OUT"));
-    let format =
-        if write_out.as_deref() == Some("json") { OutputFormat::Json } else { output_format(&settings) };
     run_async(async {
         let options = PollOptions::discover(&settings, access).await?;
         let mut endpoints = options.endpoints.clone();
@@ -95,12 +91,12 @@ pub fn run(global: &GlobalArgs, args: &EndpointArgs) -> Result<Exit> {
             }
         }
         let (rows, entries): (Vec<_>, Vec<_>) = answers.into_iter().unzip();
-        let text = match (args.query, write_out.as_deref()) {
+        let text = match (args.query, write_out(global).as_deref()) {
             (EndpointQuery::Status, Some("table")) => format_table(STATUS_COLUMNS, &rows),
             (EndpointQuery::Health, Some("table")) => format_table(HEALTH_COLUMNS, &rows),
             _ => prefixed("", lines),
         };
-        print_result(format, &text, &entries)?;
+        print_result(etcdctl_format(global, &settings), &text, &entries)?;
         Ok(exit)
     })
 }

@@ -38,6 +38,7 @@ pub struct DefragArgs {
     rule: Option<DefragRule>,
     /// Quota that --rule assumes for members without etcd_server_quota_backend_bytes
     #[arg(long, value_name = "BYTES", value_hint = ValueHint::Other, value_parser = parse_size)]
+    #[arg(alias = "etcd-storage-quota-bytes")]
     quota: Option<Bytes>,
     /// Compact first, and wait until every member has finished its compaction
     #[arg(long)]
@@ -47,12 +48,13 @@ pub struct DefragArgs {
     keep: u64,
     /// Pause between two members, and after a leader change
     #[arg(long, value_name = "DURATION", value_hint = ValueHint::Other, value_parser = parse_duration)]
+    #[arg(alias = "wait-between-defrags")]
     wait: Option<Duration>,
     /// Continue with the other members if one cannot be defragmented
     #[arg(long)]
     continue_on_error: bool,
     /// Disarm NOSPACE afterwards, if every db is below the threshold
-    #[arg(long)]
+    #[arg(long, alias = "auto-disalarm")]
     auto_disarm: bool,
     #[command(flatten)]
     rolling: RollingArgs,

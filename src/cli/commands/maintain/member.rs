@@ -12,8 +12,8 @@ use color_eyre::eyre::OptionExt;
 use itertools::Itertools;
 
 use crate::cli::collector::Reach;
-use crate::cli::commands::inspect::status;
-use crate::cli::connect::{access, output_format, read_journal, settings, warn};
+use crate::cli::commands::inspect::{member_json, status};
+use crate::cli::connect::{access, etcdctl_format, read_journal, settings, warn};
 use crate::cli::exit::Exit;
 use crate::cli::first_line::format_verdict;
 use crate::cli::global_args::GlobalArgs;
@@ -22,7 +22,7 @@ use crate::cli::headless::args::{ChangeArgs, PlanCommand};
 use crate::cli::headless::member_names::{describe_missing, find_member, find_optional_member};
 use crate::cli::output::{StreamStyle, Table, TextReport, Tone, or_dash, table_lines};
 use crate::cli::runtime::run_async;
-use crate::config::Settings;
+use crate::config::{OutputFormat, Settings};
 use crate::model::text::shell_quoted;
 use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberView, Part, Sentence, sentence};
 use crate::ops::journal::history::OperationHistory;
@@ -132,7 +132,7 @@ impl MemberChangeCommand {
 
 pub fn run(global: &GlobalArgs, command: &MemberCommand) -> Result<Exit> {
     let settings = settings(global)?;
-    let MemberCommand::Change(command) = command else { return list(&settings) };
+    let MemberCommand::Change(command) = command else { return list(global, &settings) };
     let (name, args) = command.name_and_args();
     let options = args.options();
     if options.window.is_some() {
@@ -281,13 +281,16 @@ fn unfinished_replacement<'a>(
     None
 }
 
-fn list(settings: &Settings) -> Result<Exit> {
+fn list(global: &GlobalArgs, settings: &Settings) -> Result<Exit> {
     warn(settings);
+    if etcdctl_format(global, settings) != OutputFormat::Table {
+        return run_async(member_json::print(settings));
+    }
     let report = run_async(status::fetch(settings, access(settings)?, Reach::ClusterAndHost))?;
     let status::StatusReport { view, verdict, findings } = &report;
     let mut text = format_members(view, StreamStyle::stdout().width);
     text.append(format_verdict("", view, verdict, findings));
-    text.print_as(output_format(settings), &status::json(view, verdict))?;
+    text.print()?;
     // The peer check gives a verdict, but no member list.
     Ok(if view.has_peer_quorum() { Exit::Unreachable } else { report.exit() })
 }

@@ -20,7 +20,7 @@ use crate::config::{Settings, load, load_for_pods};
 use crate::host::binaries::cache_directory;
 use crate::host::data::restore::resolve;
 use crate::host::static_pods::StaticPods;
-use crate::ops::operations::restore::{GuidedRequest, MemberRestore, RestoreId, RestoreRequest};
+use crate::ops::operations::restore::{GuidedRequest, MemberRestore, PastedFlags, RestoreId, RestoreRequest};
 use crate::os::require_linux;
 use crate::poll::peer_check::PeerCheckOptions;
 use method::RestoreMethod;
@@ -49,6 +49,21 @@ pub struct MemberRestoreArgs {
     /// The file is a copy of a member's db file, which has no checksum
     #[arg(long)]
     raw: bool,
+    /// A flag of etcdutl: the same as --raw
+    #[arg(long, hide = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    skip_hash_check: Option<bool>,
+    /// A flag of etcdutl: it must agree with the plan
+    #[arg(long, hide = true, value_delimiter = ',')]
+    initial_advertise_peer_urls: Vec<String>,
+    /// A flag of etcdutl: the plan says why it is not used
+    #[arg(long, hide = true)]
+    initial_cluster_token: Option<String>,
+    /// A flag of etcdutl: the restore must raise the revision by at least this number
+    #[arg(long, hide = true)]
+    bump_revision: Option<i64>,
+    /// A flag of etcdutl: a restore that raises the revision always does this
+    #[arg(long, hide = true, requires = "bump_revision")]
+    mark_compacted: bool,
     #[command(flatten)]
     run: RestoreRunArgs,
 }
@@ -62,6 +77,9 @@ impl MemberRestoreArgs {
     fn unguided_flag(&self) -> Option<&'static str> {
         let flags = [
             ("--initial-cluster", !self.initial_cluster.is_empty()),
+            ("--initial-advertise-peer-urls", !self.initial_advertise_peer_urls.is_empty()),
+            ("--initial-cluster-token", self.initial_cluster_token.is_some()),
+            ("--bump-revision", self.bump_revision.is_some()),
             ("--name", self.name.is_some()),
             ("--restore-id", self.restore_id.is_some()),
             ("--static-pods", self.static_pods),
@@ -108,7 +126,12 @@ pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestore
     }
     let restore = MemberRestore::new(RestoreRequest {
         file: args.file.clone(),
-        is_raw: args.raw,
+        is_raw: args.raw || args.skip_hash_check == Some(true),
+        pasted: PastedFlags {
+            peer_urls: args.initial_advertise_peer_urls.clone(),
+            has_token: args.initial_cluster_token.is_some(),
+            bump: args.bump_revision.unwrap_or(0),
+        },
         name: args.name.clone(),
         data_dir: args.data_dir.clone(),
         wal_dir: args.run.wal_dir.clone(),

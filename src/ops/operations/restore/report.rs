@@ -69,6 +69,18 @@ impl RestoreReport {
         if restore.members.len() > 1 {
             notes.push("Restore each member. A member that is not restored cannot join.".into());
         }
+        if restore.request.pasted.has_token {
+            notes.push(
+                "--initial-cluster-token is not used. etcdtop makes a new token, so that members with \
+                 different copies of the data cannot form one cluster."
+                    .into(),
+            );
+        }
+        if let Some(bump) = restore.bump().filter(|_| restore.request.pasted.bump > 0) {
+            notes.push(format!(
+                "The revision rises by {bump}, which covers --bump-revision. It is marked as compacted."
+            ));
+        }
         if restore.platform != Platform::Other && survivor.is_none() {
             let manifest = restore.request.pods.read(API_SERVER).ok().flatten();
             let config = manifest.and_then(|manifest| manifest.flag("encryption-provider-config"));

@@ -17,6 +17,7 @@ pub struct RestoreRequest {
     pub file: PathBuf,
     /// The file is a copy of a member's db file, which has no checksum.
     pub is_raw: bool,
+    pub pasted: PastedFlags,
     pub name: Option<String>,
     pub data_dir: Option<PathBuf>,
     pub wal_dir: Option<PathBuf>,
@@ -36,6 +37,15 @@ pub struct RestoreRequest {
     pub peer_check: PeerCheckOptions,
     /// The value of `--installation`.
     pub installation: Option<InstallationKind>,
+}
+
+/// Flags of etcdutl for values that etcdtop chooses itself. They must not contradict the plan.
+#[derive(Default)]
+pub struct PastedFlags {
+    pub peer_urls: Vec<String>,
+    pub has_token: bool,
+    /// The value of `--bump-revision`, or 0.
+    pub bump: i64,
 }
 
 impl RestoreRequest {

@@ -66,6 +66,16 @@ pub enum RestoreError {
          --initial-cluster on all hosts"
     )]
     WrongId(RestoreId),
+    #[error(
+        "--initial-advertise-peer-urls contradicts the plan, in which {name} has {planned}: correct it, or \
+         --name, or --initial-cluster"
+    )]
+    WrongPeerUrls { name: String, planned: String },
+    #[error(
+        "--bump-revision is more than the {0} that this restore adds: etcdtop raises the revision only for \
+         Kubernetes. Remove --bump-revision and --mark-compacted. If your clients need them, use etcdutl"
+    )]
+    SmallerBump(i64),
     #[error("{0}. Use another file: etcdtop snapshot list shows the saved snapshots")]
     Snapshot(SnapshotError),
     #[error(
@@ -94,6 +104,8 @@ impl RestoreError {
             | Self::UntrustedPath(_)
             | Self::UnknownMembers(_)
             | Self::UnknownName(_)
+            | Self::WrongPeerUrls { .. }
+            | Self::SmallerBump(_)
             | Self::WrongId(_) => true,
             Self::Manifest(_) | Self::Snapshot(_) | Self::Io(_) => false,
         }
@@ -196,7 +208,7 @@ impl MemberRestore {
         if damage.is_none() && !id.is_for(&contents) {
             return Err(RestoreError::WrongId(id));
         }
-        Ok(Self {
+        let restore = Self {
             file: request.file.canonicalize()?,
             release: needed_release(&snapshot),
             status: report.status,
@@ -222,7 +234,26 @@ impl MemberRestore {
             new_id,
             request,
             reader: Mutex::default(),
-        })
+        };
+        restore.check_pasted_flags()?;
+        Ok(restore)
+    }
+
+    fn check_pasted_flags(&self) -> Result<(), RestoreError> {
+        let pasted = &self.request.pasted;
+        let urls = pasted.peer_urls.iter().map(String::as_str).sorted();
+        if !pasted.peer_urls.is_empty() && !urls.eq(self.peer_urls.split(',').sorted()) {
+            return Err(RestoreError::WrongPeerUrls {
+                name: self.name.clone(),
+                planned: self.peer_urls.clone(),
+            });
+        }
+        // Damage can hide the objects of Kubernetes. The checks report it.
+        let bump = self.bump().unwrap_or(0);
+        if self.damage.is_none() && pasted.bump > bump {
+            return Err(RestoreError::SmallerBump(bump));
+        }
+        Ok(())
     }
 
     /// Says how far an earlier run of this restore got, if it has not finished.

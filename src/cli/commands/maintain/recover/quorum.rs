@@ -16,7 +16,7 @@ use crate::host::binaries::cache_directory;
 use crate::host::data::directory::DataDir;
 use crate::host::static_pods::{ETCD, StaticPods};
 use crate::host::{container_data, stored_setups};
-use crate::ops::operations::restore::{MemberRestore, RestoreError, RestoreRequest, Survivor};
+use crate::ops::operations::restore::{MemberRestore, PastedFlags, RestoreError, RestoreRequest, Survivor};
 use crate::ops::plan::conditions::Refusal;
 use crate::ops::plan::planner::PlanError;
 use crate::os::require_linux;
@@ -67,6 +67,7 @@ pub(super) fn run(settings: &Settings, args: &QuorumArgs) -> Result<Exit> {
     let restore = MemberRestore::new(RestoreRequest {
         file: survivor.file.clone(),
         is_raw: true,
+        pasted: PastedFlags::default(),
         members: survivor.member.peer_urls.iter().map(|url| (name.clone(), url.raw().to_owned())).collect(),
         name: Some(name),
         data_dir: Some(data.path),

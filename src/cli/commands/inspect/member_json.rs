@@ -1,0 +1,73 @@
+//! `etcdtop member list -w json`: the JSON of etcdctl, because scripts read it.
+
+use color_eyre::Result;
+use serde::Serialize;
+
+use crate::cli::connect::access;
+use crate::cli::exit::Exit;
+use crate::cli::output::print_json;
+use crate::config::Settings;
+use crate::model::membership::MemberList;
+use crate::model::{ListedMember, UntrustedText};
+use crate::poll::PollOptions;
+
+#[derive(Serialize)]
+struct ListJson<'a> {
+    header: HeaderJson,
+    members: Vec<MemberJson<'a>>,
+}
+
+#[derive(Serialize)]
+struct HeaderJson {
+    cluster_id: u64,
+    member_id: u64,
+    raft_term: u64,
+}
+
+/// etcdctl leaves out empty fields.
+#[derive(Serialize)]
+struct MemberJson<'a> {
+    #[serde(rename = "ID")]
+    id: u64,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    name: &'a str,
+    #[serde(rename = "peerURLs")]
+    peer_urls: Vec<&'a str>,
+    #[serde(rename = "clientURLs", skip_serializing_if = "Vec::is_empty")]
+    client_urls: Vec<&'a str>,
+    #[serde(rename = "isLearner", skip_serializing_if = "std::ops::Not::not")]
+    is_learner: bool,
+}
+
+/// Prints the list of the first endpoint that returns one.
+pub async fn print(settings: &Settings) -> Result<Exit> {
+    let PollOptions { dialer, endpoints, .. } = PollOptions::discover(settings, access(settings)?).await?;
+    let limit = dialer.options().command_timeout;
+    for endpoint in &endpoints {
+        match async { dialer.connect(endpoint).await?.member_list(limit).await }.await {
+            Ok(list) => return print_json(&list_json(&list)).map(|()| Exit::Done),
+            Err(e) => warning!("{endpoint} returned no member list: {e}"),
+        }
+    }
+    failure!("no endpoint returned the member list: name another member with --endpoints");
+    Ok(Exit::Unreachable)
+}
+
+fn list_json(list: &MemberList) -> ListJson<'_> {
+    let header = HeaderJson {
+        cluster_id: list.cluster_id.0,
+        member_id: list.member_id.0,
+        raft_term: list.raft_term.0,
+    };
+    ListJson { header, members: list.members.iter().map(member_json).collect() }
+}
+
+fn member_json(member: &ListedMember) -> MemberJson<'_> {
+    MemberJson {
+        id: member.id.0,
+        name: member.name.raw(),
+        peer_urls: member.peer_urls.iter().map(UntrustedText::raw).collect(),
+        client_urls: member.client_urls.iter().map(UntrustedText::raw).collect(),
+        is_learner: member.learner,
+    }
+}
