@@ -56,6 +56,30 @@ fn full_wal_disk_blocks_a_performance_check_without_the_right_to_inspect_etcd() 
 }
 
 #[test]
+fn diagnose_names_the_right_that_it_lacks_for_other_processes() {
+    const TIMER: &str = "setpriv --bounding-set=-all,+dac_read_search";
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    let diagnose_as = |prefix: &str| m1.try_run(&format!("{prefix} etcdtop diagnose --for 2s")).out;
+    let (timer, with_drop_in) = (diagnose_as(TIMER), diagnose_as(&format!("{TIMER},+sys_ptrace")));
+    assert!(timer.contains("disk consumer, etcdtop needs CAP_SYS_PTRACE"), "{timer}");
+    assert!(with_drop_in.contains("1 of 1") && !with_drop_in.contains("CAP_SYS_PTRACE"), "{with_drop_in}");
+
+    // The user etcd sees the member but no other process. The second user sees neither.
+    m1.run("mkdir /pki; cp /etc/etcd/*.crt /etc/etcd/*.key /pki; chmod -R a+rX /pki");
+    let hidepid = r#"unshare -m sh -c 'mount -t proc -o hidepid=2 proc /proc; exec "$@"' sh"#;
+    for user in ["etcd", "33"] {
+        let report = m1.try_run(&format!(
+            "{hidepid} setpriv --reuid={user} --regid={user} --clear-groups env HOME=/tmp/{user} \
+             etcdtop diagnose --for 2s --endpoints https://{}:2379 --cacert /pki/ca.crt \
+             --cert /pki/server.crt --key /pki/server.key",
+            m1.address
+        ));
+        assert!(report.out.contains("(hidepid): run etcdtop as root"), "{user}: {report}");
+    }
+}
+
+#[test]
 #[ignore = "make test-all: variant"]
 fn read_only_root_is_a_warning() {
     let cluster = EtcdHosts::start_members(1);

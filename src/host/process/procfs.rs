@@ -10,7 +10,7 @@ use itertools::Itertools;
 use procfs_core::FromRead;
 use procfs_core::process::Stat;
 
-use crate::host::files::{entries, file_name, has_extension, read_end, read_process_file};
+use crate::host::files::{HostFiles, entries, file_name, has_extension, read_end, read_process_file};
 use crate::host::lab::current_lab;
 use crate::host::settings::reader::{EtcdSettings, SettingsError, Variables};
 use crate::model::host::ProcessState;
@@ -238,6 +238,17 @@ impl HostProcess {
     pub(crate) fn required_owner(&self) -> Option<u32> {
         (!self.is_trusted).then_some(self.uid)
     }
+}
+
+/// Returns what the user can do if `/proc` has the option `hidepid`. It hides the first process too.
+pub(super) fn hidepid_advice(host: &HostFiles) -> Option<&'static str> {
+    if !read_process_file(&host.path("/proc/1"), "stat").is_empty() {
+        return None;
+    }
+    if rustix::process::geteuid().is_root() {
+        return Some("/proc hides other processes (hidepid): etcdtop needs CAP_SYS_PTRACE");
+    }
+    Some("/proc hides the processes of other users (hidepid): run etcdtop as root")
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use std::path::Path;
 use itertools::Itertools;
 use jiff::Timestamp;
 
-use super::procfs::{DB_FILE, HostProcess, is_server_name, number_after};
+use super::procfs::{DB_FILE, HostProcess, hidepid_advice, is_server_name, number_after};
 use super::trust::HostTrust;
 use crate::host::discovery::distribution::stored_setups;
 use crate::host::files::{HostFiles, read_text};
@@ -158,7 +158,8 @@ pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<MemberPr
     let named = HostProcess::find(|name| is_server_name(name) || name == API_SERVER_NAME);
     let (api_servers, mut processes): (Vec<_>, Vec<_>) =
         named.into_iter().partition(|p| p.name == API_SERVER_NAME);
-    if processes.is_empty() {
+    let hidepid = hidepid_advice(&HostFiles::this());
+    if processes.is_empty() && hidepid.is_none() {
         return members.iter().map(|_| None).collect();
     }
     let trust = HostTrust::read(&HostFiles::this());
@@ -182,7 +183,7 @@ pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<MemberPr
         let serving = servers.iter().filter(|server| inodes.iter().all(|s| !s.is_disjoint(server.sockets())));
         found.push(match serving.exactly_one() {
             Ok(server) => Some(Ok(MemberProcess::new(server.process, &api_servers, &trust, &sockets))),
-            Err(_) if !processes.iter().any(HostProcess::is_protected) => None,
+            Err(_) if !processes.iter().any(HostProcess::is_protected) => hidepid.map(Err),
             Err(_) => Some(member.find_protected(&trust, &processes).ok_or(PROTECTED)),
         });
     }

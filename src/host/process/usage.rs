@@ -33,6 +33,7 @@ use self::processes::{ProcessSample, ProcessTable, Work, read_processes};
 use super::data_disk::{DataPaths, DiskReader};
 use super::disks::{DiskCounters, busiest, is_on_disks};
 use super::kernel_log::{KernelLog, device_of};
+use super::procfs::hidepid_advice;
 use super::sample::HostSample;
 use crate::host::files::{HostFiles, read_text};
 use crate::model::Bytes;
@@ -400,11 +401,12 @@ impl ConsumerReader {
         if lacks_disk_counters && !rustix::process::geteuid().is_root() {
             return Some("the disk I/O of other users is missing: run etcdtop as root");
         }
-        if !self.processes.values().any(|process| process.is_kernel) {
-            return Some("/proc hides some processes, as it does in a container");
-        }
         if lacks_disk_counters {
-            return Some("the disk I/O of some processes is missing: it needs CAP_SYS_PTRACE");
+            return Some("to name every disk consumer, etcdtop needs CAP_SYS_PTRACE");
+        }
+        if !self.processes.values().any(|process| process.is_kernel) {
+            return hidepid_advice(&self.host)
+                .or(Some("/proc hides some processes, as it does in a container"));
         }
         None
     }
