@@ -192,6 +192,24 @@ fn install_script_works_with_only_busybox_and_refuses_a_changed_archive() {
 
 #[test]
 #[ignore = "make test-dist: packages"]
+fn install_script_warns_if_sudo_does_not_find_the_program() {
+    let system = System::with_busybox("mkdir -p usr/bin");
+    let install = || system.try_run("sh /packages/install.sh").expect_code(0).err;
+    assert_eq!(install(), "");
+    // This script stands in for sudo, with the `secure_path` of RHEL.
+    system.host.write(
+        "/system/bin/sudo",
+        "#!/bin/sh\nif [ $1 = -n ]; then shift; fi\nexec env PATH=/sbin:/bin:/usr/sbin:/usr/bin \"$@\"\n",
+    );
+    system.run("chmod +x /bin/sudo");
+    let warning = install();
+    let (_, repair) = warning.split_once("Run: ").unwrap();
+    system.run(&format!("{repair}\nsudo etcdtop --version"));
+    assert_eq!(install(), "");
+}
+
+#[test]
+#[ignore = "make test-dist: packages"]
 fn arm64_program_works_under_qemu() {
     let system = System::with_busybox("cp /tools/qemu-user-static/root/usr/bin/qemu-aarch64-static .");
     system.run(&format!("tar -xzf /packages/etcdtop-{VERSION}-aarch64-unknown-linux-gnu.tar.gz -C /tmp"));
