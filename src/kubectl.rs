@@ -11,7 +11,7 @@ mod error;
 mod evidence;
 mod forward;
 
-pub use certificates::{DebugPod, PemFile, PemFiles, read_secret};
+pub use certificates::{DebugPod, PemFile, PemFiles, read_secrets};
 pub use discovery::{PodQuery, find_cluster};
 pub use error::{KubectlError, PluginError};
 pub(crate) use evidence::{read_evidence, read_log_since, read_recent_runs};

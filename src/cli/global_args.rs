@@ -218,10 +218,11 @@ pub struct PluginArgs {
     /// of etcd]
     #[arg(long, short = 'l', global = true, value_name = "LABELS", value_hint = ValueHint::Other)]
     pub selector: Option<String>,
-    /// Secret with the certificates for etcd, such as ca.crt, tls.crt and tls.key
+    /// Secret with the certificates for etcd, such as ca.crt, tls.crt and tls.key; repeat the flag if they
+    /// are in two Secrets
     #[arg(long, global = true, value_name = "[NAMESPACE/]NAME", value_hint = ValueHint::Other)]
-    pub secret: Option<String>,
-    /// On kubeadm, create the short-lived pod that reads the certificates, and do not ask first
+    pub secret: Vec<String>,
+    /// On kubeadm and RKE2, create the short-lived pod that reads the certificates, and do not ask first
     #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub debug_pod: Option<bool>,
     /// Image of the --debug-pod; it needs sleep and cat [default: busybox:1.37]

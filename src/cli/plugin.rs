@@ -1,4 +1,4 @@
-//! `kubectl etcdtop`: takes the cluster from the kubeconfig, and the certificates from flags, a Secret or a
+//! `kubectl etcdtop`: takes the cluster from the kubeconfig, and the certificates from flags, Secrets or a
 //! node.
 
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use super::global_args::{DEFAULT_DEBUG_IMAGE, GlobalArgs};
 use super::output::{self, prompt};
 use super::runtime::run_with_workers;
 use crate::config::{Origin, Secret, Settings, Sourced, env};
-use crate::kubectl::{DebugPod, PemFile, PemFiles, PluginError, PodQuery, find_cluster, read_secret};
+use crate::kubectl::{DebugPod, PemFile, PemFiles, PluginError, PodQuery, find_cluster, read_secrets};
 use crate::model::ConnectionFlag;
 use crate::model::host::pods::PodCluster;
 use crate::model::text::printable_lines;
@@ -25,19 +25,31 @@ pub fn given_flags(global: &GlobalArgs) -> Vec<ConnectionFlag> {
         ("kubeconfig", &plugin.kubeconfig),
         ("namespace", &global.namespace),
         ("selector", &plugin.selector),
-        ("secret", &plugin.secret),
         ("debug_pod", &debug_pod),
         ("debug_image", &plugin.debug_image),
     ];
-    values.into_iter().filter_map(|(name, value)| Some(flag(name, value.clone()?))).collect()
+    let single = values.into_iter().filter_map(|(name, value)| Some(flag(name, value.clone()?)));
+    single.chain(plugin.secret.iter().map(|secret| flag("secret", secret.clone()))).collect()
 }
 
 const fn flag(name: &'static str, value: String) -> ConnectionFlag {
     ConnectionFlag { name, value, is_variable: false }
 }
 
+fn count_secret_flags() -> usize {
+    let words = std::env::args_os().take_while(|word| word != "--");
+    words.filter(|word| word.to_string_lossy().split('=').next() == Some("--secret")).count()
+}
+
 /// Finds the pods of etcd, and makes them the cluster of the settings.
 pub fn find_pods(global: &GlobalArgs, settings: &mut Settings) -> Result<()> {
+    // clap drops the values before a command if the same flag also follows it.
+    if count_secret_flags() > global.plugin.secret.len() {
+        return Err(PluginError::Usage(
+            "--secret is before and after the command: write all of them after it".into(),
+        )
+        .into());
+    }
     // The variable may be set for this run only, so printed commands name the file.
     // A list of files has no flag.
     let of_variable = env("KUBECONFIG").filter(|files| !files.is_empty() && !files.contains(':'));
@@ -64,10 +76,10 @@ pub fn add_certificates(global: &GlobalArgs, settings: &mut Settings) -> Result<
     let Some(cluster) = settings.pods.clone() else { return Ok(()) };
     let has_flags =
         settings.cacert.is_some() || settings.cert.is_some() || settings.insecure_skip_tls_verify.value;
-    let files = match &global.plugin.secret {
-        Some(secret) => run_with_workers(1, async { Ok(read_secret(&cluster.context, secret).await?) })?,
-        None if has_flags || !cluster.pods.iter().any(|pod| pod.has_tls) => return Ok(()),
-        None => run_with_workers(1, read_from_node(global, settings, &cluster))?,
+    let files = match global.plugin.secret.as_slice() {
+        [] if has_flags || !cluster.pods.iter().any(|pod| pod.has_tls) => return Ok(()),
+        [] => run_with_workers(1, read_from_node(global, settings, &cluster))?,
+        secrets => run_with_workers(1, async { Ok(read_secrets(&cluster.context, secrets).await?) })?,
     };
     if let (None, Some(cacert)) = (&settings.cacert, files.cacert) {
         settings.cacert = Some(keep_in_memory(settings, cacert));
@@ -82,9 +94,11 @@ pub fn add_certificates(global: &GlobalArgs, settings: &mut Settings) -> Result<
 async fn read_from_node(global: &GlobalArgs, settings: &Settings, cluster: &PodCluster) -> Result<PemFiles> {
     let image = global.plugin.debug_image.as_deref().unwrap_or(DEFAULT_DEBUG_IMAGE);
     let Some(pod) = DebugPod::new(cluster, image) else {
-        return Err(
-            PluginError::Usage(explain(cluster, "A pod can read them from a node only on kubeadm.")).into()
-        );
+        return Err(PluginError::Usage(explain(
+            cluster,
+            "A pod can read them from a node only on kubeadm and RKE2.",
+        ))
+        .into());
     };
     if settings.read_only.value {
         return Err(refuse(cluster, "In read-only mode, etcdtop creates no pod to read them."));

@@ -1,4 +1,4 @@
-//! Reads the certificates of etcd into memory: from a Secret, or from a node of kubeadm.
+//! Reads the certificates of etcd into memory: from Secrets, or from a node of kubeadm or RKE2.
 
 use std::path::Path;
 use std::time::Duration;
@@ -31,16 +31,41 @@ pub struct PemFiles {
     pub client: Option<(PemFile, PemFile)>,
 }
 
-/// The keys in a Secret, as cert-manager, kubeadm, etcd-operator and the manifests of etcdtop name them.
+/// The keys in a Secret, as cert-manager, kubeadm, Kamaji, etcd-operator and the manifests of etcdtop name them.
 const CA_NAMES: [&str; 4] = ["ca.crt", "ca.pem", "etcd-client-ca.crt", "server-ca.crt"];
 const CLIENT_NAMES: [&str; 5] =
     ["client", "healthcheck-client", "etcd-client", "apiserver-etcd-client", "tls"];
 
-/// `secret` is `NAME` in the namespace of the pods, or `NAMESPACE/NAME`.
+/// Each of `secrets` is `NAME` in the namespace of the pods, or `NAMESPACE/NAME`.
 ///
 /// # Errors
-/// Fails if the Secret cannot be read, or has no certificate under a known key.
-pub async fn read_secret(context: &KubeContext, secret: &str) -> Result<PemFiles, PluginError> {
+/// Fails if a Secret cannot be read, has no certificate under a known key, or contradicts another one.
+pub async fn read_secrets(context: &KubeContext, secrets: &[String]) -> Result<PemFiles, PluginError> {
+    let mut all = PemFiles { cacert: None, client: None };
+    for secret in secrets {
+        let PemFiles { cacert, client } = read_secret(context, secret).await?;
+        if let (Some(first), Some(second)) = (&all.cacert, &cacert) {
+            require_same(first, second, "authorities")?;
+        }
+        if let (Some((first, _)), Some((second, _))) = (&all.client, &client) {
+            require_same(first, second, "client certificates")?;
+        }
+        all = PemFiles { cacert: all.cacert.or(cacert), client: all.client.or(client) };
+    }
+    Ok(all)
+}
+
+fn require_same(first: &PemFile, second: &PemFile, what: &str) -> Result<(), PluginError> {
+    if first.text.trim() == second.text.trim() {
+        return Ok(());
+    }
+    Err(PluginError::Usage(format!(
+        "{} and {} are different {what}: remove one --secret",
+        first.name, second.name
+    )))
+}
+
+async fn read_secret(context: &KubeContext, secret: &str) -> Result<PemFiles, PluginError> {
     let (namespace, name) = secret.split_once('/').unwrap_or((&context.namespace, secret));
     let context = KubeContext { namespace: namespace.to_owned(), ..context.clone() };
     let object =
@@ -82,9 +107,17 @@ const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
 const CREATE_TIMEOUT: Duration = Duration::from_secs(20);
 /// A logout sends its signals to all processes of the user, so the shell ignores them.
 const DELETE_SCRIPT: &str = r#"trap '' HUP INT TERM; read -r line; exec "$@" >/dev/null 2>&1"#;
-/// kubeadm creates these files next to each other on each control-plane node.
-/// The pod does not see the key of the CA.
-const NODE_FILES: [&str; 3] = ["ca.crt", "healthcheck-client.crt", "healthcheck-client.key"];
+
+/// Returns the authority, a client certificate and its key. They are in one directory on each control-plane
+/// node. The pod does not see the key of the CA.
+const fn node_files(kind: InstallationKind) -> Option<[&'static str; 3]> {
+    match kind {
+        InstallationKind::Kubeadm => Some(["ca.crt", "healthcheck-client.crt", "healthcheck-client.key"]),
+        // With the CIS profile, server-client.key belongs to the user etcd, so the pod could not read it.
+        InstallationKind::Rke2 => Some(["server-ca.crt", "client.crt", "client.key"]),
+        _ => None,
+    }
+}
 
 /// The step of a [`DebugPod`] that has failed. `events` is the command that shows the events of the pod.
 #[derive(Debug, thiserror::Error)]
@@ -116,15 +149,13 @@ pub struct DebugPod {
     name: String,
     node: String,
     directory: String,
+    files: [&'static str; 3],
     image: String,
 }
 
 impl DebugPod {
-    /// Returns `None` unless kubeadm has created the cluster. `image` must have `sleep` and `cat`.
+    /// Returns `None` unless kubeadm or RKE2 has created the cluster. `image` must have `sleep` and `cat`.
     pub fn new(cluster: &PodCluster, image: &str) -> Option<Self> {
-        if cluster.kind != InstallationKind::Kubeadm {
-            return None;
-        }
         let pod = cluster.best_pod()?;
         let (_, authority) = pod.tls_files.iter().find(|(flag, _)| *flag == "cacert")?;
         Some(Self {
@@ -132,24 +163,25 @@ impl DebugPod {
             name: format!("etcdtop-debug-{:x}", jiff::Timestamp::now().as_microsecond() % (1 << 40)),
             node: pod.node.clone(),
             directory: Path::new(authority).parent()?.display().to_string(),
+            files: node_files(cluster.kind)?,
             image: image.to_owned(),
         })
     }
 
     /// Returns the plan for the user, in lines of about 80 columns.
     pub fn describe(&self) -> String {
-        let Self { context, name, node, directory, image } = self;
+        let Self { context, name, node, directory, files, image } = self;
         let KubeContext { name: context, server, namespace, .. } = context;
         format!(
             "Plan: read the certificates of etcd in {context}\n  \
              API server: {server}\n  \
-             kubeadm keeps them only on the nodes. They give full access to all data.\n\
+             They are only on the nodes. They give full access to all data.\n\
              1  create the pod {namespace}/{name} on {node}\n   \
                 image {image}, as root, on the network of the node\n\
              2  read from {directory}, into memory only:\n   \
                 {}\n\
              3  delete the pod; if that fails, it ends by itself after {} s\n",
-            NODE_FILES.join(", "),
+            files.join(", "),
             POD_LIFETIME.as_secs()
         )
     }
@@ -170,7 +202,7 @@ impl DebugPod {
     fn manifest(&self) -> Value {
         let mut mounts = Vec::new();
         let mut volumes = Vec::new();
-        for (i, file) in NODE_FILES.iter().enumerate() {
+        for (i, file) in self.files.iter().enumerate() {
             let name = format!("file-{i}");
             let path = format!("{}/{file}", self.directory);
             mounts.push(json!({"name": name, "mountPath": path, "readOnly": true}));
@@ -237,7 +269,7 @@ impl DebugPod {
             other => DebugPodError::Create(other),
         })?;
         self.wait_until_running().await?;
-        let [cacert, cert, key] = NODE_FILES.map(|file| self.read_file(file));
+        let [cacert, cert, key] = self.files.map(|file| self.read_file(file));
         let (cacert, cert, key) = tokio::try_join!(cacert, cert, key)?;
         Ok(PemFiles { cacert: Some(cacert), client: Some((cert, key)) })
     }

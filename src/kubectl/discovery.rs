@@ -16,6 +16,12 @@ use crate::model::text::{quoted_path, shell_quoted};
 const CONTROL_PLANE_NAMESPACE: &str = "kube-system";
 /// kubeadm and RKE2 give this label to the static pods of etcd.
 const CONTROL_PLANE_SELECTOR: &str = "component=etcd";
+/// Each row has a flag of etcdctl, the setting of etcd with a file for it, and the name of that file on RKE2.
+const TLS_FILES: [(&str, &str, &str); 3] = [
+    ("cacert", "trusted-ca-file", "server-ca.crt"),
+    ("cert", "cert-file", "server-client.crt"),
+    ("key", "key-file", "server-client.key"),
+];
 
 /// The flags mean what they mean in kubectl.
 /// Without a namespace and a selector, they select the etcd of the control plane.
@@ -183,7 +189,9 @@ fn no_pods(context: &KubeContext, selector: Option<&str>) -> PluginError {
         None if namespace == CONTROL_PLANE_NAMESPACE => format!(
             "context {name} shows no pod of etcd: its etcd runs outside of pods, or a provider (EKS, GKE, \
              AKS) hides it. If you can log in to a host of etcd, run etcdtop as root there. For your own \
-             etcd in a StatefulSet, use -n NAMESPACE"
+             etcd in a StatefulSet, use -n NAMESPACE. On OpenShift, use -n openshift-etcd. Talos has no \
+             pod and no shell: use snapshot inspect on the file of talosctl etcd snapshot, and diagnose \
+             --log on the output of talosctl logs etcd"
         ),
         None => format!(
             "context {name} has no StatefulSet of etcd in the namespace {namespace}: correct -n, or select \
@@ -329,15 +337,24 @@ fn named_client_port(container: &Value) -> Option<u16> {
     port["containerPort"].as_u64()?.try_into().ok()
 }
 
+/// RKE2 has the settings of etcd in a config file, but mounts each certificate at its path on the node.
+fn mounted_file(container: &Value, name: &str) -> Option<String> {
+    let mut paths = items(&container["volumeMounts"]).iter().map(|mount| text(&mount["mountPath"]));
+    paths.find(|path| Path::new(path).ends_with(name)).map(str::to_owned)
+}
+
 fn read_pod(pod: &Value) -> EtcdPod {
     let container = main_container(pod);
     let urls = setting(container, "listen-client-urls").unwrap_or_default();
     let url = urls.split(',').next().unwrap_or_default();
     let url_port = url.rsplit(':').next().and_then(|port| port.parse().ok());
     let named_port = named_client_port(container);
-    let has_tls = url.starts_with("https://");
-    let files = [("cacert", "trusted-ca-file"), ("cert", "cert-file"), ("key", "key-file")].into_iter();
-    let files = files.filter_map(|(flag, name)| Some((flag, setting(container, name)?)));
+    let is_rke2 = kind_of(pod) == InstallationKind::Rke2;
+    let has_tls = is_rke2 || url.starts_with("https://");
+    let files = TLS_FILES.into_iter().filter_map(|(flag, name, of_rke2)| {
+        let file = if is_rke2 { mounted_file(container, of_rke2) } else { setting(container, name) };
+        Some((flag, file?))
+    });
     let status = &pod["status"];
     EtcdPod {
         name: text(&pod["metadata"]["name"]).to_owned(),
@@ -422,6 +439,26 @@ mod tests {
         assert_eq!(kind_of(&chart), InstallationKind::Bitnami);
         assert_eq!(found.installation.directories.unwrap(), "/v/a/wal /v/a/data/member");
         assert_eq!(kind_of(&pod("a-0", "EtcdCluster", &json!({"name": "etcd"}))), InstallationKind::Operator);
+    }
+
+    #[test]
+    fn static_pod_of_openshift_is_a_member_and_its_guard_is_not() {
+        let script = "exec etcd \\\n --listen-client-urls=https://0.0.0.0:2379,unixs://${IP}:0";
+        let member = json!({
+            "metadata": {
+                "name": "etcd-m1",
+                "namespace": "openshift-etcd",
+                "labels": {"app": "etcd", "k8s-app": "etcd"},
+                "annotations": {"kubernetes.io/config.mirror": "1"},
+            },
+            "spec": {"containers": [{"name": "etcdctl"}, {"name": "etcd", "command": ["/bin/sh", "-c", script]}]},
+        });
+        let guard =
+            json!({"metadata": {"name": "etcd-guard-m1"}, "spec": {"containers": [{"name": "guard"}]}});
+        let found = select(None, &[guard, member]).unwrap();
+        assert_eq!((found.kind, found.is_control_plane), (InstallationKind::OpenShift, true));
+        let [pod] = &found.pods[..] else { panic!("{found:?}") };
+        assert_eq!((pod.container.as_str(), pod.port, pod.has_tls), ("etcd", 2379, true));
     }
 
     #[test]

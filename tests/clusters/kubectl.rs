@@ -1,6 +1,7 @@
 //! `kubectl etcdtop` on real members. A script stands in for kubectl, with answers that were recorded on kubeadm 1.34.
 
 mod pod_evidence;
+mod rke2;
 
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -73,6 +74,14 @@ impl Laptop {
 
     fn write(&self, file: &str, text: &str) {
         std::fs::write(self.home().join(file), text).unwrap();
+    }
+
+    fn write_secret(&self, name: &str, files: &[(&str, &Path)]) {
+        let mut secret = json!({"data": {}});
+        for (key, file) in files {
+            secret["data"][*key] = BASE64_STANDARD.encode(std::fs::read(file).unwrap()).into();
+        }
+        self.write(&format!("secret-{name}.json"), &secret.to_string());
     }
 
     fn read(&self, file: &str) -> String {
@@ -151,6 +160,8 @@ fn each_obstacle_has_a_reason_and_a_way_that_works() {
             "your Kubernetes user is not allowed to list pods in the namespace kube-system",
         ),
         ("pods.json", r#"{"items": []}"#, "a provider (EKS, GKE, AKS) hides it"),
+        ("pods.json", r#"{"items": []}"#, "-n openshift-etcd"),
+        ("pods.json", r#"{"items": []}"#, "talosctl logs etcd"),
     ] {
         let laptop = Laptop::new();
         laptop.write(file, text);
@@ -274,9 +285,8 @@ async fn certificates_come_from_a_secret_and_only_their_authority_is_trusted() {
     let certs = TestCerts::new();
     let (cluster, pair) = start_with_tls(&certs).await;
     let laptop = Laptop::for_cluster(&cluster);
-    let encoded = |file: &Path| BASE64_STANDARD.encode(std::fs::read(file).unwrap());
-    let data = json!({"ca.crt": encoded(&certs.ca()), "tls.crt": encoded(&pair.cert), "tls.key": encoded(&pair.key)});
-    laptop.write("secret.json", &json!({ "data": data }).to_string());
+    laptop
+        .write_secret("client", &[("ca.crt", &certs.ca()), ("tls.crt", &pair.cert), ("tls.key", &pair.key)]);
 
     laptop.expect("plugin --read-only --secret certs/client status", 0, &["1 of 1 members healthy"]);
     assert!(laptop.read("calls").contains("--namespace=certs get secret/client"));
@@ -291,6 +301,32 @@ async fn certificates_come_from_a_secret_and_only_their_authority_is_trusted() {
         4,
         &["not valid for other.example"],
     );
+}
+
+/// The first two Secrets have the keys of the chart kamaji-etcd.
+#[tokio::test(flavor = "multi_thread")]
+async fn two_secrets_are_joined_unless_they_contradict_each_other() {
+    let (certs, other) = (TestCerts::new(), TestCerts::new());
+    let (cluster, pair) = start_with_tls(&certs).await;
+    let other_pair = other.issue("client", &["127.0.0.1"], 2099);
+    let laptop = Laptop::for_cluster(&cluster);
+    laptop.write_secret(
+        "ca",
+        &[("ca.crt", &certs.ca()), ("server.pem", &pair.cert), ("server-key.pem", &pair.key)],
+    );
+    laptop.write_secret("root", &[("tls.crt", &pair.cert), ("tls.key", &pair.key)]);
+    laptop.write_secret("other-ca", &[("ca.crt", &other.ca())]);
+    laptop.write_secret("other-root", &[("tls.crt", &other_pair.cert), ("tls.key", &other_pair.key)]);
+    for (line, code, text) in [
+        ("status --secret ca --secret root", 0, "1 of 1 members healthy"),
+        ("--secret root --secret ca --secret ca status", 0, "1 of 1 members healthy"),
+        ("get no-such-key --secret ca --secret root", 1, "--secret=ca --secret=root"),
+        ("status --secret ca --secret other-ca", 2, "secret/ca/ca.crt and secret/other-ca/ca.crt"),
+        ("status --secret root --secret other-root", 2, "secret/root/tls.crt and secret/other-root/tls.crt"),
+        ("--secret ca status --secret=root", 2, "before and after the command"),
+    ] {
+        laptop.expect(&format!("plugin {line}"), code, &[text]);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

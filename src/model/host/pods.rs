@@ -42,7 +42,7 @@ pub struct EtcdPod {
     /// IP addresses of the pod when etcdtop started.
     pub addresses: Vec<String>,
     pub is_ready: bool,
-    /// `true` if etcd's first client URL in the pod is https. `false` if the URLs are only in a config file.
+    /// `true` on RKE2, and if etcd's first client URL in the manifest is https.
     pub has_tls: bool,
     /// Each pair is a flag of etcdctl and a file in the container, such as `("cacert", "/pki/ca.crt")`.
     pub tls_files: Vec<(&'static str, String)>,

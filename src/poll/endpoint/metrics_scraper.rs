@@ -43,11 +43,12 @@ pub(crate) struct MetricsScraper {
 impl MetricsScraper {
     /// Any user can listen on the usual port.
     /// etcdtop can check its owner on this host, and elsewhere only its certificate.
+    /// A pod has a network of its own, or is a static pod whose etcd has this port for its probes.
     fn fallback(&self, client_url: &Endpoint) -> Option<Endpoint> {
         let options = self.dialer.options();
         let url = on_host_of(client_url, self.usual_url.unwrap_or(USUAL_METRICS_URL))?;
         let is_verified = url.raw().starts_with("https:") && !options.insecure_skip_verify;
-        (options.metrics_url.is_none() && (url.is_loopback() || is_verified)).then_some(url)
+        (options.metrics_url.is_none() && (url.is_loopback() || url.is_pod() || is_verified)).then_some(url)
     }
 
     pub(crate) async fn run(mut self, client_url: Endpoint) {
