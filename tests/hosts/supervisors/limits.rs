@@ -12,20 +12,22 @@ use crate::terminal::HostTerminal;
 #[ignore = "make test-kubernetes: cgroup v1"]
 fn static_pod_that_is_oom_killed_has_its_limit_and_no_recovery() {
     const MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
-    const LOGS: &str = "/var/log/pods/kube-system_etcd-m1_1/etcd";
+    const LOGS: &str = "/var/log/pods/kube-system_etcd-m1_64-0a/etcd";
+    // etcdtop counts only the kills in the cgroup that has the uid of the pod.
+    const CGROUP: &str = "/cgroup/pod64-0a";
     let cluster = EtcdHosts::start_on(with_cgroups, "", 3);
     let m1 = &cluster.hosts[0];
     put_keys(m1, "key", 2);
     put_megabytes(m1, 80);
     run_on(&cluster.hosts, "systemctl stop etcd");
     write_manifest(m1);
-    // All tests share the log of the kernel, and etcdtop counts only the kills of etcd's user.
+    // All tests share the log of the kernel, and etcdtop lists only the kills of etcd's user.
     m1.run(&format!(
         "sed -i s/110/111/g /etc/passwd /etc/group; chown -R etcd: /var/lib/etcd /etc/etcd/*.key
          sed -i 's/command: /resources: {{limits: {{memory: 64Mi}}}}, &/' {MANIFEST}
-         mount --mkdir -t cgroup -o memory cgroup /cgroup; mkdir -p /cgroup/etcd {LOGS}
-         echo 64M >/cgroup/etcd/memory.limit_in_bytes; echo 0 >/cgroup/etcd/memory.swappiness
-         echo 'echo $$ >/cgroup/etcd/cgroup.procs; exec 2>>{LOGS}/0.log' >>/etc/default/etcd
+         mount --mkdir -t cgroup -o memory cgroup /cgroup; mkdir -p {CGROUP} {LOGS}
+         echo 64M >{CGROUP}/memory.limit_in_bytes; echo 0 >{CGROUP}/memory.swappiness
+         echo 'echo $$ >{CGROUP}/cgroup.procs; exec 2>>{LOGS}/0.log' >>/etc/default/etcd
          systemctl start etcd"
     ));
     wait_for_crash_loop(m1);
@@ -34,7 +36,7 @@ fn static_pod_that_is_oom_killed_has_its_limit_and_no_recovery() {
     expect_clues(&report, "local_member_down", &[&limit, "db size"]);
     assert!(!column(&report["findings"], "name").contains(&"quorum_recovery"), "{report:#}");
 
-    m1.run("echo 2G >/cgroup/etcd/memory.limit_in_bytes");
+    m1.run(&format!("echo 2G >{CGROUP}/memory.limit_in_bytes"));
     run_on(&cluster.hosts, "systemctl start etcd");
     expect_keys(&cluster.hosts, 2);
 }
