@@ -1,5 +1,7 @@
 //! The liveness probe of kubeadm during a long defragmentation. `docs/runbooks/rolling-defragmentation.md` has the result.
 
+use std::time::Instant;
+
 use serde_json::{Value, json};
 
 use crate::kubeadm::{ControlPlane, wait_until_ready};
@@ -31,7 +33,7 @@ fn kubelet_kills_a_member_during_a_long_defragmentation_and_no_data_is_lost() {
     wait_for("the lock holder", || node.find_in_file("holder.log", "ready"));
     node.run("(etcdtop defrag --yes && echo 0 >done || echo $? >done) </dev/null >defrag.log 2>&1 &");
     wait_for("the stall", || node.find_in_file("holder.log", "stalled"));
-    let stalled_at = std::time::Instant::now();
+    let stalled_at = Instant::now();
     wait_for("the probe", || {
         node.try_run("grep 'received signal' /var/log/pods/*_etcd-*/etcd/*.log").into_result()
     });
@@ -39,15 +41,13 @@ fn kubelet_kills_a_member_during_a_long_defragmentation_and_no_data_is_lost() {
     wait_for("the end of etcd", || node.try_run(&format!("test ! -e /proc/{process}")).into_result());
     println!("exit after {:.0?}", stalled_at.elapsed());
     wait_until_ready(node);
-    println!("ready after {:.0?}", stalled_at.elapsed());
 
     let events = "kubectl -n kube-system get events --field-selector involvedObject.name=etcd-cp1";
     wait_for("the event", || node.try_run(&format!("{events} | grep 'failed liveness probe'")).into_result());
-    println!("{}", node.run("kubectl -n kube-system get pods"));
     node.run("kubectl get namespace shop");
     assert_eq!(node.run("ls /var/lib/etcd/member/snap | grep -v '[.]snap$'"), "db");
+    // etcdtop waits two more minutes, because a lost call can arrive late.
     let code = wait_for("the end of etcdtop", || node.try_run("grep . done").into_result());
     let log = node.run("cat defrag.log");
-    println!("{log}");
-    assert_eq!(code, "1", "{log}");
+    assert!(code == "1" && log.contains("cp1 was restarted"), "exit code {code}: {log}");
 }

@@ -21,10 +21,8 @@ fn static_pod_that_is_oom_killed_has_its_limit_and_no_recovery() {
     put_megabytes(m1, 80);
     run_on(&cluster.hosts, "systemctl stop etcd");
     write_manifest(m1);
-    // All tests share the log of the kernel, and etcdtop lists only the kills of etcd's user.
     m1.run(&format!(
-        "sed -i s/110/111/g /etc/passwd /etc/group; chown -R etcd: /var/lib/etcd /etc/etcd/*.key
-         sed -i 's/command: /resources: {{limits: {{memory: 64Mi}}}}, &/' {MANIFEST}
+        "sed -i 's/command: /resources: {{limits: {{memory: 64Mi}}}}, &/' {MANIFEST}
          mount --mkdir -t cgroup -o memory cgroup /cgroup; mkdir -p {CGROUP} {LOGS}
          echo 64M >{CGROUP}/memory.limit_in_bytes; echo 0 >{CGROUP}/memory.swappiness
          echo 'echo $$ >{CGROUP}/cgroup.procs; exec 2>>{LOGS}/0.log' >>/etc/default/etcd
