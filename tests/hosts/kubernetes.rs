@@ -174,10 +174,9 @@ fn members_of_three_nodes_are_repaired_as_printed() {
     }
     cp3.run("pkill -x etcd");
     let found = wait_for_diagnosis(cp3, "peer.crt lacks its address");
-    cp3.run(&format!(
-        "mv /etc/kubernetes/pki/etcd/peer.* .; {}",
-        text_after(&found.next, "certificate (").trim_end_matches(')')
-    ));
+    let manual = found.command_of(&format!("with {} as a subject alternative name", cp3.address));
+    assert!(manual.ends_with("/kubeadm-init-phase/#cmd-phase-certs"), "{manual}");
+    cp3.run("mv /etc/kubernetes/pki/etcd/peer.* .; kubeadm init phase certs etcd-peer");
     wait_until_ready(cp3);
 
     cp3.run(
