@@ -20,6 +20,7 @@ const ADVICE: &[(&str, &str, &str)] = &[
     ("defrag", "--version", "use it without a command"),
     ("delete", "--from-key --range", "use `delete --prefix PREFIX`, or etcdctl for another range"),
     ("delete", "--prev-kv", "read the value first, with `get KEY --value`"),
+    ("endpoint", "--rev", "use `diagnose --hashkv`, which chooses the revision"),
     ("get", "--consistency", "remove it. The read needs no quorum. For a linearizable read, use etcdctl"),
     ("get", "--count-only", "use `keys PREFIX` to count keys"),
     ("get", "--keys-only --prefix", "use `keys --list PREFIX` to list keys"),

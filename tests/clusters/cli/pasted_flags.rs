@@ -10,13 +10,14 @@ use crate::common::run::{output_text, run};
 use crate::support::cluster::{NEWEST, binaries};
 use crate::support::tools::tool;
 
-const SHARED_COMMANDS: [&str; 18] = [
+const SHARED_COMMANDS: [&str; 19] = [
     "alarm disarm",
     "alarm list",
     "check perf",
     "compaction",
     "defrag",
     "del",
+    "endpoint hashkv",
     "endpoint health",
     "endpoint status",
     "get",

@@ -72,8 +72,8 @@ pub enum RestoreError {
     )]
     WrongPeerUrls { name: String, planned: String },
     #[error(
-        "--bump-revision is more than the {0} that this restore adds: etcdtop raises the revision only for \
-         Kubernetes. Remove --bump-revision and --mark-compacted. If your clients need them, use etcdutl"
+        "etcdtop raises the revision only for Kubernetes. This restore adds {0}, which is less than \
+         --bump-revision. Remove that flag and --mark-compacted. If your clients need them, use etcdutl"
     )]
     SmallerBump(i64),
     #[error("{0}. Use another file: etcdtop snapshot list shows the saved snapshots")]
