@@ -26,6 +26,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use itertools::Itertools;
+use procfs_core::FromRead;
+use procfs_core::process::Status;
 
 use self::cgroups::{GroupTable, GroupUsage};
 use self::groups::ProcessGroup;
@@ -401,15 +403,21 @@ impl ConsumerReader {
         if lacks_disk_counters && !rustix::process::geteuid().is_root() {
             return Some("the disk I/O of other users is missing: run etcdtop as root");
         }
-        if lacks_disk_counters {
+        if lacks_disk_counters && !has_ptrace_capability() {
             return Some("to name every disk consumer, etcdtop needs CAP_SYS_PTRACE");
         }
         if !self.processes.values().any(|process| process.is_kernel) {
             return hidepid_advice(&self.host)
                 .or(Some("/proc hides some processes, as it does in a container"));
         }
-        None
+        lacks_disk_counters.then_some("the kernel hides the disk I/O of some processes")
     }
+}
+
+fn has_ptrace_capability() -> bool {
+    const CAP_SYS_PTRACE: u64 = 1 << 19;
+    Status::from_read(read_text("/proc/self/status").as_bytes())
+        .is_ok_and(|status| status.capeff & CAP_SYS_PTRACE != 0)
 }
 
 fn memory_of(name: &ConsumerName, group: Option<&GroupUsage>, processes: &[&ProcessSample]) -> Bytes {

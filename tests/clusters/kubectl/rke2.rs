@@ -58,8 +58,10 @@ async fn certificates_come_from_the_node_and_metrics_from_port_2381() {
     }
 
     laptop.expect("plugin status", 3, &[TLS, "server-ca.crt, client.crt, client.key", "Add --debug-pod"]);
-    // Only /metrics have the memory of a member on another host.
-    laptop.expect("plugin --debug-pod diagnose --for 2s || true", 0, &["1 of 1 members", "MiB resident"]);
+    let report = laptop.try_run("plugin --debug-pod diagnose --for 2s -o json 2>/dev/null").1;
+    let report: Value = serde_json::from_str(&report).unwrap();
+    // Only /metrics count the reads.
+    assert!(report["hosts"][0]["load"]["reads_per_second"].is_number(), "{report:#}");
     assert!(laptop.read("calls").contains(&format!("cat {TLS}/client.key")));
     let flags = format!(
         "--endpoints=https://localhost:2379 --cacert={TLS}/server-ca.crt --cert={TLS}/server-client.crt \
