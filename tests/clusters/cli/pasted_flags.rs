@@ -8,7 +8,6 @@ use etcdtop::cli::Cli;
 use crate::common::clean_command;
 use crate::common::run::{output_text, run};
 use crate::support::cluster::{NEWEST, binaries};
-use crate::support::tools::tool;
 
 const SHARED_COMMANDS: [&str; 19] = [
     "alarm disarm",
@@ -31,6 +30,14 @@ const SHARED_COMMANDS: [&str; 19] = [
     "snapshot save",
     "snapshot status",
 ];
+
+/// From `--help` of etcd-defrag 0.42. `fetch-tools` does not have that program.
+const ETCD_DEFRAG_FLAGS: &str = "--auto-disalarm --cacert --cert --cluster --command-timeout --compaction \
+    --continue-on-error --defrag-rule --dial-timeout --disalarm-threshold -d --discovery-srv \
+    --discovery-srv-name --dry-run --endpoints --etcd-storage-quota-bytes --exclude-localhost -h --help \
+    --insecure-discovery --insecure-skip-tls-verify --insecure-transport --keepalive-time \
+    --keepalive-timeout --key --move-leader --password --skip-healthcheck-cluster-endpoints --user \
+    --version --wait-between-defrags";
 
 /// Returns the long and the short flags that the program lists with these arguments.
 fn listed_flags(program: &Path, arguments: &str) -> BTreeSet<String> {
@@ -91,7 +98,6 @@ fn flags_of_older_releases_are_accepted_or_explained() {
 }
 
 #[test]
-#[ignore = "make test-all: etcd-defrag"]
 fn flags_of_etcd_defrag_are_accepted_or_explained() {
-    check_flags("defrag", &listed_flags(&tool("etcd-defrag"), "--help"));
+    check_flags("defrag", &ETCD_DEFRAG_FLAGS.split(' ').map(String::from).collect());
 }
