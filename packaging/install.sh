@@ -93,8 +93,9 @@ install_files() {
 # sudo has its own PATH. On RHEL, it lacks /usr/local/bin. Only root asks sudo, because sudo reports the calls of other users.
 warn_if_sudo_cannot_find_it() {
   [ "$(id -u)" = 0 ] || return 0
+  [ "$prefix" = /usr/local ] || return 0
   [ "$(sudo -n sh -c 'command -v etcdtop || echo missing' 2>/dev/null </dev/null)" = missing ] || return 0
-  echo "install.sh: warning: sudo does not search $prefix/bin, so 'sudo etcdtop' fails. Run: sudo ln -s $prefix/bin/etcdtop /usr/bin/" >&2
+  echo "install.sh: warning: sudo does not search $prefix/bin, so 'sudo etcdtop' fails. Run: sudo ln -sf $prefix/bin/etcdtop /usr/bin/" >&2
 }
 
 remove_files() {

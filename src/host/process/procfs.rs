@@ -248,7 +248,7 @@ pub(super) fn hidepid_advice(host: &HostFiles) -> Option<&'static str> {
     if rustix::process::geteuid().is_root() {
         return Some("/proc hides other processes (hidepid): etcdtop needs CAP_SYS_PTRACE");
     }
-    Some("/proc hides the processes of other users (hidepid): run etcdtop as root")
+    Some("/proc hides the processes of other users (hidepid): run etcdtop as root on the host of etcd")
 }
 
 #[cfg(test)]
