@@ -72,7 +72,7 @@ use commands::maintain::{alarms, check, compact, defrag, delete, member, move_le
 use commands::snapshot::{self, SnapshotCommand};
 use commands::{config, dashboard, diagnose, fleet, lab, record, replay};
 use global_args::GlobalArgs;
-use other_tools::{CommandLine, unread_name};
+use other_tools::{CommandLine, DEBUG_ADVICE, unread_name};
 
 /// Runs the command. Prints its error, if any, on standard error.
 pub fn run(cli: &Cli) -> Exit {
@@ -169,7 +169,7 @@ fn run_command(cli: &Cli) -> Result<Exit> {
 
 fn warn_about_unused_input(global: &GlobalArgs) -> Result<()> {
     if global.debug == Some(true) {
-        warning!("--debug has no effect: use --log-file FILE, with RUST_LOG=debug");
+        warning!("--debug has no effect: {DEBUG_ADVICE}");
     }
     let variables = std::env::vars_os().filter(|(_, value)| !value.is_empty());
     let names: Vec<_> = variables.filter_map(|(name, _)| name.into_string().ok()).collect();

@@ -29,7 +29,7 @@ use super::commands::snapshot::SnapshotCommand;
 use super::exit::PluginStatus;
 use super::global_args::{GlobalArgs, is_cluster_flag};
 use super::help::{with_short_help, without_rare_flags};
-use super::other_tools::CommandLine;
+use super::other_tools::{CommandLine, with_restore_first};
 use super::output::set_color;
 use super::plugin::given_flags;
 use crate::config::{ColorChoice, env};
@@ -151,12 +151,12 @@ impl Cli {
     }
 }
 
-/// Accepts the flags of a command before it. Otherwise prints the help or the error, and exits.
+/// Accepts the flags of a restore before the command. Otherwise prints the help or the error, and exits.
 fn parse_again(first_error: &clap::Error) -> ArgMatches {
     if first_error.kind() != ErrorKind::UnknownArgument {
         return grammar_of_this_run().try_get_matches().unwrap_or_else(|e| exit_with(&e));
     }
-    let arguments = CommandLine::new(&Cli::grammar(), std::env::args_os().collect()).arguments;
+    let arguments = with_restore_first(std::env::args_os().collect());
     grammar_of_this_run().try_get_matches_from(arguments).unwrap_or_else(|e| exit_with(&e))
 }
 
@@ -196,7 +196,7 @@ fn exit_with(e: &clap::Error) -> ! {
         // If the message cannot be printed, the exit code is enough.
         let _ = e.print();
     }
-    for message in messages {
+    for message in &messages {
         failure!("{message}");
     }
     // `std::env::args` would panic on a file name that is not UTF-8.
@@ -207,7 +207,9 @@ fn exit_with(e: &clap::Error) -> ! {
         ContextValue::String(text) => Some(text.as_str()),
         _ => None,
     });
-    if let Some(command) = invalid.and_then(|invalid| suggest(invalid, &arguments)) {
+    if messages.is_empty()
+        && let Some(command) = invalid.and_then(|invalid| suggest(invalid, &arguments))
+    {
         stderr_line!("");
         stderr_line!("  did you mean: {command}");
     }
@@ -222,6 +224,9 @@ fn suggest(invalid: &str, arguments: &[String]) -> Option<String> {
     }
     if arguments.iter().any(|a| a == "hashkv") {
         return Some("diagnose --hashkv".into());
+    }
+    if invalid == "del" {
+        return Some("delete KEY, or delete --prefix PREFIX".into());
     }
     if invalid == "version" {
         return Some("--version".into());

@@ -2,13 +2,16 @@
 
 use std::ffi::OsString;
 
-use clap::Command;
 use clap::error::{ContextKind, ErrorKind};
+use clap::{Arg, Command};
+use itertools::Itertools;
 
 use crate::config::SETTINGS;
 
 /// Each row has a command, flags that etcdtop lacks, and what to use. The command "" means all commands.
+/// The first row that fits is used.
 const ADVICE: &[(&str, &str, &str)] = &[
+    ("member list", "--hex", "remove it. `status -o json` has the ids in hex"),
     ("", "--auth-jwt-token", "use --user, or --cert and --key"),
     ("", "--hex", "remove it. To write the stored bytes of a value, use `get KEY --raw`"),
     ("", "--max-recv-bytes --max-request-bytes", "remove it. etcdtop sets these limits itself"),
@@ -43,30 +46,36 @@ const ADVICE: &[(&str, &str, &str)] = &[
     ("snapshot status", "--timeout", "remove it. etcdtop does not wait for a lock on the file"),
 ];
 
-/// A command line in which the command comes first.
+pub const DEBUG_ADVICE: &str = "use --log-file FILE, with RUST_LOG=debug";
+
+/// The manual of Kubernetes writes `etcdutl --data-dir DIR snapshot restore FILE`. Moves these two words
+/// behind the program, which is the first of `arguments`.
+pub fn with_restore_first(mut arguments: Vec<OsString>) -> Vec<OsString> {
+    if let Some(at) = arguments.windows(2).skip(1).position(|pair| pair == ["snapshot", "restore"]) {
+        arguments[1..at + 3].rotate_right(2);
+    }
+    arguments
+}
+
+/// A command line that need not be valid.
 pub struct CommandLine<'a> {
     /// The names of the command, such as `snapshot restore`.
     path: String,
     command: &'a Command,
-    pub arguments: Vec<OsString>,
+    arguments: Vec<OsString>,
 }
 
 impl<'a> CommandLine<'a> {
-    /// etcdctl and etcdutl also take the flags of a command before it, as in the manual of Kubernetes:
-    /// `etcdutl --data-dir DIR snapshot restore FILE`. `arguments` start with the program.
-    pub fn new(grammar: &'a Command, mut arguments: Vec<OsString>) -> Self {
+    /// `arguments` start with the program.
+    pub fn new(grammar: &'a Command, arguments: Vec<OsString>) -> Self {
+        let arguments = with_restore_first(arguments);
         let mut command = grammar;
         let mut names = Vec::new();
         let mut is_value = false;
-        for at in 1..arguments.len() {
-            let word = arguments[at].clone();
-            if word == "--" {
-                break;
-            }
-            if !is_value && let Some(below) = command.find_subcommand(&word) {
+        for word in arguments.iter().skip(1).take_while(|word| *word != "--") {
+            if !is_value && let Some(below) = command.find_subcommand(word) {
                 command = below;
                 names.push(below.get_name());
-                arguments[names.len()..=at].rotate_right(1);
             }
             is_value = word.to_str().is_some_and(|word| takes_next_word(grammar, word));
         }
@@ -79,11 +88,22 @@ impl<'a> CommandLine<'a> {
         if error.kind() == ErrorKind::TooManyValues && flag.starts_with("--") {
             return vec![format!("{flag} takes no value: write it alone for true, and remove it for false")];
         }
-        if error.kind() != ErrorKind::UnknownArgument || self.advice(&flag).is_none() {
+        if error.kind() != ErrorKind::UnknownArgument {
+            return Vec::new();
+        }
+        if self.path.is_empty()
+            && let Some(defrag) = self.command.find_subcommand("defrag")
+            && find_flag(defrag, flag.trim_start_matches('-')).is_some()
+        {
+            return vec![format!("{flag} needs a command, such as `etcdtop defrag`")];
+        }
+        if self.advice(&flag).is_none() {
             return Vec::new();
         }
         let flags = self.arguments.iter().filter_map(|word| word.to_str()?.split('=').next());
-        flags.filter_map(|flag| Some(format!("{flag} is not supported: {}", self.advice(flag)?))).collect()
+        let explained = flags.filter_map(|flag| Some((flag, self.advice(flag)?)));
+        let once = explained.unique_by(|(_, advice)| *advice);
+        once.map(|(flag, advice)| format!("{flag} is not supported: {advice}")).collect()
     }
 
     fn advice(&self, flag: &str) -> Option<&'static str> {
@@ -91,22 +111,33 @@ impl<'a> CommandLine<'a> {
         rows.find(|(_, flags, _)| flags.split(' ').any(|known| known == flag)).map(|(.., advice)| *advice)
     }
 
-    /// Returns a warning if `variable` is the `ETCDCTL_` name of a flag, and etcdtop does not read it.
+    /// Returns a warning if another tool reads `variable` as a flag, and etcdtop does not.
     pub fn check_variable(&self, grammar: &Command, variable: &str) -> Option<String> {
         let name = unread_name(variable)?.replace('_', "-");
-        let mut flags = self.command.get_arguments().chain(grammar.get_arguments());
-        if flags.any(|flag| flag.get_long() == Some(name.as_str())) {
-            return Some(format!("{variable} has no effect: use --{name}"));
-        }
-        self.advice(&format!("--{name}")).map(|advice| format!("{variable} has no effect: {advice}"))
+        let advice = match find_flag(self.command, &name).or_else(|| find_flag(grammar, &name)) {
+            Some(_) if name == "debug" => DEBUG_ADVICE.to_owned(),
+            Some(flag) if flag.is_require_equals_set() => format!("use --{name}=VALUE"),
+            Some(_) => format!("use --{name}"),
+            None => self.advice(&format!("--{name}"))?.to_owned(),
+        };
+        Some(format!("{variable} has no effect: {advice}"))
     }
 }
 
-/// Returns the rest of the name of an `ETCDCTL_` variable that is not a setting, in lower case.
+/// Returns the rest of the name, in lower case, of a variable of etcdctl or etcd-defrag that is not a setting.
 pub fn unread_name(variable: &str) -> Option<String> {
+    if let Some(name) = variable.strip_prefix("ETCD_DEFRAG_") {
+        return Some(name.to_lowercase());
+    }
     let name = variable.strip_prefix("ETCDCTL_")?.to_lowercase();
     let is_read = SETTINGS.iter().any(|setting| setting.etcdctl && setting.name == name);
     (!is_read).then_some(name)
+}
+
+fn find_flag<'a>(command: &'a Command, long: &str) -> Option<&'a Arg> {
+    command.get_arguments().find(|flag| {
+        flag.get_long() == Some(long) || flag.get_all_aliases().unwrap_or_default().contains(&long)
+    })
 }
 
 /// In `--context lab`, the second word is not a command.
@@ -128,17 +159,29 @@ mod tests {
     }
 
     #[test]
-    fn command_moves_before_its_flags() {
+    fn only_a_restore_moves_before_its_flags() {
+        let moved = with_restore_first(words("--data-dir lab snapshot restore status"));
+        assert_eq!(moved, words("snapshot restore --data-dir lab status"));
+        for line in ["snapshot restore f --name a", "--yes --prefix watch delete", "snapshot"] {
+            assert_eq!(with_restore_first(words(line)), words(line));
+        }
+    }
+
+    #[test]
+    fn unread_variable_gets_advice_that_has_an_effect() {
         let grammar = Cli::grammar();
-        for (line, path, moved) in [
-            ("--data-dir d snapshot restore f", "snapshot restore", "snapshot restore --data-dir d f"),
-            ("snapshot --name=a restore status", "snapshot restore", "snapshot restore --name=a status"),
-            ("--context lab -n get --yes alarm", "alarms", "alarm --context lab -n get --yes"),
-            ("--read-only --prefix get keys", "get", "get --read-only --prefix keys"),
-            ("--yes -- defrag", "", "--yes -- defrag"),
+        let line = CommandLine::new(&grammar, words("--context lab defrag"));
+        for (variable, advice) in [
+            ("ETCD_DEFRAG_DRY_RUN", Some("use --dry-run")),
+            ("ETCD_DEFRAG_ENDPOINTS", Some("use --endpoints")),
+            ("ETCD_DEFRAG_DEFRAG_RULE", Some("use --defrag-rule")),
+            ("ETCDCTL_INSECURE_DISCOVERY", Some("use --insecure-discovery=VALUE")),
+            ("ETCDCTL_DEBUG", Some(DEBUG_ADVICE)),
+            ("ETCDCTL_ENDPOINTS", None),
+            ("ETCDCTL_API", None),
         ] {
-            let line = CommandLine::new(&grammar, words(line));
-            assert_eq!((line.path.as_str(), line.arguments), (path, words(moved)));
+            let warning = line.check_variable(&grammar, variable);
+            assert_eq!(warning.as_ref().map(|text| text.split_once(": ").unwrap().1), advice, "{variable}");
         }
     }
 

@@ -107,7 +107,11 @@ impl KeyOutputArgs {
                 })?)?;
             }
             None => {
-                print(&details.fields().iter().map(|(name, text)| format!("{name:<17}{text}\n")).join(""))?;
+                let mut fields = details.fields();
+                if !self.metadata {
+                    fields.push(("value", "not shown: add --value".to_owned()));
+                }
+                print(&fields.iter().map(|(name, text)| format!("{name:<17}{text}\n")).join(""))?;
             }
             Some(Value::String(text)) => {
                 if matches!(printable_lines(&text), Cow::Owned(_)) {

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep_until};
 use super::report::{EndpointReport, PollMode, Reachability, ReportBody, ReportSender, ScrapeError};
 use crate::etcd::http::HttpConnection;
 use crate::etcd::{Dialer, EtcdError, metrics, own_reads};
+use crate::model::installation::InstallationKind;
 use crate::model::{Endpoint, MetricsSample};
 
 /// A member that does not answer `Status` is scraped at this interval.
@@ -36,19 +37,19 @@ pub(crate) struct MetricsScraper {
     pub(crate) mode: watch::Receiver<PollMode>,
     pub(crate) trigger: watch::Receiver<u64>,
     pub(crate) interval: Duration,
-    /// The `metrics_url` of the installation.
-    pub(crate) usual_url: Option<&'static str>,
+    pub(crate) installation: InstallationKind,
 }
 
 impl MetricsScraper {
     /// Any user can listen on the usual port.
     /// etcdtop can check its owner on this host, and elsewhere only its certificate.
-    /// A pod has a network of its own, or is a static pod whose etcd has this port for its probes.
+    /// In a static pod of RKE2, etcd always has this port, for its probes.
     fn fallback(&self, client_url: &Endpoint) -> Option<Endpoint> {
         let options = self.dialer.options();
-        let url = on_host_of(client_url, self.usual_url.unwrap_or(USUAL_METRICS_URL))?;
+        let url = on_host_of(client_url, self.installation.row().metrics_url.unwrap_or(USUAL_METRICS_URL))?;
         let is_verified = url.raw().starts_with("https:") && !options.insecure_skip_verify;
-        (options.metrics_url.is_none() && (url.is_loopback() || url.is_pod() || is_verified)).then_some(url)
+        let is_of_rke2 = url.is_pod() && self.installation == InstallationKind::Rke2;
+        (options.metrics_url.is_none() && (url.is_loopback() || is_of_rke2 || is_verified)).then_some(url)
     }
 
     pub(crate) async fn run(mut self, client_url: Endpoint) {

@@ -79,7 +79,7 @@ impl EndpointTask {
                 reachability: reachability.subscribe(),
                 mode: mode.subscribe(),
                 trigger: triggers.scrape,
-                usual_url: options.connection.installation.row().metrics_url,
+                installation: options.connection.installation,
                 interval,
             };
             tasks.push(tokio::spawn(scraper.run(endpoint.clone())));

@@ -27,11 +27,10 @@ pub struct WalPut {
     request_id: u64,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PutCondition {
     /// The put is not part of a transaction.
-    #[default]
     Always,
     /// The only comparison of the transaction: the key has this `mod_revision`.
     ModRevision(Revision),

@@ -76,6 +76,7 @@ fn check_release(version: &str) {
     let programs = binaries(version);
     for command in SHARED_COMMANDS {
         let mut flags = listed_flags(&programs.etcdctl, &format!("{command} --help"));
+        assert!(!flags.is_empty(), "{version}: {command}");
         // Since 3.7, only this command lists the global flags.
         flags.extend(listed_flags(&programs.etcdctl, "options"));
         if matches!(command, "defrag" | "snapshot restore" | "snapshot status") {

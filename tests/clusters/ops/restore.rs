@@ -380,6 +380,8 @@ fn database_file_is_restored_only_with_raw() {
     let bytes = fs::read(host.path("prod.db")).unwrap();
     fs::write(host.path("prod.db"), &bytes[..bytes.len() - 32]).unwrap();
     host.expect(&format!("{ALONE} --confirm=m1"), 3, "use --raw");
+    host.expect(&format!("{ALONE} --dry-run --skip-hash-check=false"), 3, "use --raw");
+    host.expect(&format!("{ALONE} --dry-run --skip-hash-check"), 0, "m1");
     host.expect(&format!("{ALONE} --confirm=m1 --raw"), 0, "m1 is restored");
 }
 

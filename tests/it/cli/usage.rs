@@ -24,6 +24,9 @@ fn wrong_usage_exits_2_and_names_the_argument() {
         (&["nonsense"], "nonsense"),
         (&["get", "/", "--prefix", "--keys-only"], "keys --list"),
         (&["--prefix", "get", "/", "--count-only=true"], "keys PREFIX"),
+        (&["del", "a", "--prefix"], "delete --prefix"),
+        (&["--cluster", "--move-leader"], "etcdtop defrag"),
+        (&["--yes", "--prefix", "watch", "delete"], "--yes"),
         (&["defrag", "--compaction=false"], "--compaction takes no value"),
     ] {
         let output = run(args);

@@ -7,18 +7,19 @@ use crate::cli::connect::access;
 use crate::cli::exit::Exit;
 use crate::cli::output::print_json;
 use crate::config::Settings;
+use crate::etcd::{Dialer, EtcdError};
 use crate::model::membership::MemberList;
-use crate::model::{ListedMember, UntrustedText};
+use crate::model::{Endpoint, ListedMember, UntrustedText};
 use crate::poll::PollOptions;
 
 #[derive(Serialize)]
-struct ListJson<'a> {
-    header: HeaderJson,
-    members: Vec<MemberJson<'a>>,
+struct EtcdctlList<'a> {
+    header: EtcdctlHeader,
+    members: Vec<EtcdctlMember<'a>>,
 }
 
 #[derive(Serialize)]
-struct HeaderJson {
+struct EtcdctlHeader {
     cluster_id: u64,
     member_id: u64,
     raft_term: u64,
@@ -26,7 +27,7 @@ struct HeaderJson {
 
 /// etcdctl leaves out empty fields.
 #[derive(Serialize)]
-struct MemberJson<'a> {
+struct EtcdctlMember<'a> {
     #[serde(rename = "ID")]
     id: u64,
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -42,9 +43,8 @@ struct MemberJson<'a> {
 /// Prints the list of the first endpoint that returns one.
 pub async fn print(settings: &Settings) -> Result<Exit> {
     let PollOptions { dialer, endpoints, .. } = PollOptions::discover(settings, access(settings)?).await?;
-    let limit = dialer.options().command_timeout;
     for endpoint in &endpoints {
-        match async { dialer.connect(endpoint).await?.member_list(limit).await }.await {
+        match fetch_list(&dialer, endpoint).await {
             Ok(list) => return print_json(&list_json(&list)).map(|()| Exit::Done),
             Err(e) => warning!("{endpoint} returned no member list: {e}"),
         }
@@ -53,17 +53,21 @@ pub async fn print(settings: &Settings) -> Result<Exit> {
     Ok(Exit::Unreachable)
 }
 
-fn list_json(list: &MemberList) -> ListJson<'_> {
-    let header = HeaderJson {
+async fn fetch_list(dialer: &Dialer, endpoint: &Endpoint) -> Result<MemberList, EtcdError> {
+    dialer.connect(endpoint).await?.member_list(dialer.options().command_timeout).await
+}
+
+fn list_json(list: &MemberList) -> EtcdctlList<'_> {
+    let header = EtcdctlHeader {
         cluster_id: list.cluster_id.0,
         member_id: list.member_id.0,
         raft_term: list.raft_term.0,
     };
-    ListJson { header, members: list.members.iter().map(member_json).collect() }
+    EtcdctlList { header, members: list.members.iter().map(member_json).collect() }
 }
 
-fn member_json(member: &ListedMember) -> MemberJson<'_> {
-    MemberJson {
+fn member_json(member: &ListedMember) -> EtcdctlMember<'_> {
+    EtcdctlMember {
         id: member.id.0,
         name: member.name.raw(),
         peer_urls: member.peer_urls.iter().map(UntrustedText::raw).collect(),

@@ -59,7 +59,7 @@ pub struct MemberRestoreArgs {
     #[arg(long, hide = true)]
     initial_cluster_token: Option<String>,
     /// A flag of etcdutl: the restore must raise the revision by at least this number
-    #[arg(long, hide = true)]
+    #[arg(long, hide = true, value_parser = clap::value_parser!(i64).range(1..))]
     bump_revision: Option<i64>,
     /// A flag of etcdutl: a restore that raises the revision always does this
     #[arg(long, hide = true, requires = "bump_revision")]
@@ -80,6 +80,8 @@ impl MemberRestoreArgs {
             ("--initial-advertise-peer-urls", !self.initial_advertise_peer_urls.is_empty()),
             ("--initial-cluster-token", self.initial_cluster_token.is_some()),
             ("--bump-revision", self.bump_revision.is_some()),
+            ("--raw", self.raw),
+            ("--skip-hash-check", self.skip_hash_check == Some(true)),
             ("--name", self.name.is_some()),
             ("--restore-id", self.restore_id.is_some()),
             ("--static-pods", self.static_pods),

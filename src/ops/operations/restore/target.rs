@@ -47,8 +47,8 @@ use crate::snapshot::{
 #[derive(Debug, Error)]
 pub enum RestoreError {
     #[error(
-        "the data directory is unknown: on the host of a member, use --data-dir; elsewhere, use \
-         --installation KIND to get the steps or the manual"
+        "the data directory is unknown: run this on the host of a member, with --data-dir. For k3s, RKE2, \
+         k0s, OpenShift, Talos or a StatefulSet, --installation KIND shows the steps or the manual"
     )]
     UnknownDataDirectory,
     #[error("choose the container: {}", list_containers(.0))]
@@ -72,9 +72,11 @@ pub enum RestoreError {
     )]
     WrongPeerUrls { name: String, planned: String },
     #[error(
-        "etcdtop raises the revision only for Kubernetes. This restore adds {0}, which is less than \
-         --bump-revision. Remove that flag and --mark-compacted. If your clients need them, use etcdutl"
+        "--bump-revision is not supported for data that is not from Kubernetes: remove it and \
+         --mark-compacted. If your clients need them, use etcdutl"
     )]
+    NoBump,
+    #[error("--bump-revision is more than the {0} that this restore adds: remove it and --mark-compacted")]
     SmallerBump(i64),
     #[error("{0}. Use another file: etcdtop snapshot list shows the saved snapshots")]
     Snapshot(SnapshotError),
@@ -105,6 +107,7 @@ impl RestoreError {
             | Self::UnknownMembers(_)
             | Self::UnknownName(_)
             | Self::WrongPeerUrls { .. }
+            | Self::NoBump
             | Self::SmallerBump(_)
             | Self::WrongId(_) => true,
             Self::Manifest(_) | Self::Snapshot(_) | Self::Io(_) => false,
@@ -249,8 +252,11 @@ impl MemberRestore {
             });
         }
         // Damage can hide the objects of Kubernetes. The checks report it.
-        let bump = self.bump().unwrap_or(0);
-        if self.damage.is_none() && pasted.bump > bump {
+        if pasted.bump == 0 || self.damage.is_some() {
+            return Ok(());
+        }
+        let bump = self.bump().ok_or(RestoreError::NoBump)?;
+        if pasted.bump > bump {
             return Err(RestoreError::SmallerBump(bump));
         }
         Ok(())

@@ -224,6 +224,10 @@ fn format_result(report: &RestoreReport) -> TextReport {
     let mut text = TextReport::default();
     text.row(Tone::Good, "done", format!("{} {state}", report.member));
     let mut label = "next";
+    if !report.other_members.is_empty() {
+        let advice = "These commands have the paths of this host. Correct a path if it differs there.";
+        text.row(Tone::Strong, std::mem::take(&mut label), advice);
+    }
     for other in &report.other_members {
         let advice = format!("If {} is not restored yet, copy the snapshot there and run:", other.member);
         text.row(Tone::Strong, std::mem::take(&mut label), advice);
