@@ -341,10 +341,12 @@ async fn cut_peer_connection_is_found() {
             && f.line().to_string().contains(leader)
             && f.line().to_string().contains(follower)
     };
-    // The follower loses its leader, and the failed messages are the evidence.
+    diagnosis_watch.wait_for_finding("member_not_serving", |f| f.line().to_string().contains(follower)).await;
+    // The failed messages are a part of that finding until those of the follower also exceed their limit.
     diagnosis_watch
-        .wait_for_finding("member_not_serving", |f| {
-            f.parts().iter().any(|part| name_of(part) == "failed_messages" && names_both(part))
+        .wait_until("failed messages", |watch| {
+            let mut parts = watch.findings.iter().flat_map(Finding::parts);
+            parts.any(|part| name_of(part) == "failed_messages" && names_both(part))
         })
         .await;
 }

@@ -107,7 +107,8 @@ async fn tls_messages_match_the_table() {
     let messages = messages();
     assert_eq!(messages.len(), outputs.len());
     for (message, output) in messages.iter().zip(&outputs) {
-        assert!(output.all().contains(message), "{message:?} is not in the output: {}", output.all());
+        let message = message.replace("FILE", &old_cert);
+        assert!(output.all().contains(&message), "{message:?} is not in the output: {}", output.all());
         let is_usage_error = message.contains("do not match") || message.contains("is not enough");
         assert_eq!(output.code, if is_usage_error { 2 } else { 4 }, "{}", output.all());
     }
