@@ -245,7 +245,11 @@ pub async fn compare(names: &[&str]) -> Result<()> {
         let etcdctl = measure_case(case, DefragTool::Etcdctl).await?.remove(0);
         etcdctl.print(case, "etcdctl", None);
         if has_etcd_defrag {
-            measure_case(case, DefragTool::EtcdDefrag).await?[0].print(case, "etcd-defrag --move-leader", None);
+            measure_case(case, DefragTool::EtcdDefrag).await?[0].print(
+                case,
+                "etcd-defrag --move-leader",
+                None,
+            );
         }
         let rows = measure_case(case, DefragTool::Etcdtop).await?;
         for (damage, tool) in rows.iter().zip(["etcdtop", "etcdtop, second run"]) {
