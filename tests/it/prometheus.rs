@@ -111,7 +111,8 @@ fn each_failure_has_one_line() {
             stream.write_all(&vec![b' '; 1 << 20])?;
         }
     });
-    assert!(failure(&["--prometheus", &endless.url]).contains("more than 16 MiB"));
+    let text = failure(&["--prometheus", &endless.url]);
+    assert!(text.contains("more than 16 MiB"), "{text}");
     assert!(
         failure(&["--prometheus", "http://127.0.0.1:1"]).contains("check the URL, and that Prometheus runs")
     );
