@@ -110,11 +110,9 @@ async fn full_quota_and_failed_requests_are_found() {
     let mut kv = client.kv_client();
     let value = vec![b'x'; 100 << 10];
     // A put that times out may still be applied, so a fixed number of puts can reach the quota.
-    for key in 0.. {
-        if client.status().await.unwrap().db_size() >= 54 << 20 {
-            break;
-        }
-        put_unless_full(&mut kv, &format!("fill/{key}"), &value).await.unwrap();
+    // With many keys, live keys could seem to fill the db, which has another first step.
+    while client.status().await.unwrap().db_size() < 54 << 20 {
+        put_unless_full(&mut kv, "fill", &value).await.unwrap();
     }
     diagnosis_watch.wait_for_finding("quota_nearly_full", |f| f.severity >= Severity::Warning).await;
     let _writer = BackgroundPuts::start(&client, 8);

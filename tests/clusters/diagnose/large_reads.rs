@@ -100,7 +100,10 @@ async fn repeated_list_is_named_with_its_prefix_size_and_client() {
     // A fast machine needs less than the default of 100 ms.
     let cluster = start_cluster(72_000, 246, &["--warning-apply-duration=20ms"]).await;
     let _script = start_script(&cluster, "--consistency=l");
-    let load = wait_for_load(&cluster, |load| is_script_on_top(load) && load.top_request.is_some()).await;
+    // Until the first list ends, a slow write of `start_cluster` can be the top request.
+    let has_read =
+        |load: &MemberLoad| load.top_request.as_ref().is_some_and(|top| top.largest_response.is_some());
+    let load = wait_for_load(&cluster, |load| is_script_on_top(load) && has_read(load)).await;
     let top = load.top_request.unwrap();
     assert_eq!((top.prefix.as_str(), top.largest_response.unwrap().0 >> 20), (PREFIX, 19));
 
