@@ -130,8 +130,10 @@ pub fn unread_name(variable: &str) -> Option<String> {
         return Some(name.to_lowercase());
     }
     let name = variable.strip_prefix("ETCDCTL_")?.to_lowercase();
-    let is_read = SETTINGS.iter().any(|setting| setting.etcdctl && setting.name == name);
-    (!is_read).then_some(name)
+    if SETTINGS.iter().any(|setting| setting.etcdctl && setting.name == name) {
+        return None;
+    }
+    Some(name)
 }
 
 fn find_flag<'a>(command: &'a Command, long: &str) -> Option<&'a Arg> {

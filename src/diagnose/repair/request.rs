@@ -389,7 +389,7 @@ fn describe_newer_copy(evidence: &RepairEvidence, request: &ClusterRequest<'_>) 
     let is_last_revision_unknown =
         own.data.revision().is_none() || own.unapplied_entries > 0 || evidence.has_lost_data();
     if !request.is_recovery && is_last_revision_unknown {
-        return Some("the former data of this member may be newer".into());
+        return Some("the last revision of this member is unknown, so another copy may be newer".into());
     }
     None
 }

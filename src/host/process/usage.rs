@@ -410,7 +410,10 @@ impl ConsumerReader {
             return hidepid_advice(&self.host)
                 .or(Some("/proc hides some processes, as it does in a container"));
         }
-        lacks_disk_counters.then_some("the kernel hides the disk I/O of some processes")
+        if lacks_disk_counters {
+            return Some("the kernel hides the disk I/O of some processes");
+        }
+        None
     }
 }
 

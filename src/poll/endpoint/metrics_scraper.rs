@@ -43,13 +43,19 @@ pub(crate) struct MetricsScraper {
 impl MetricsScraper {
     /// Any user can listen on the usual port.
     /// etcdtop can check its owner on this host, and elsewhere only its certificate.
-    /// In a static pod of RKE2, etcd always has this port, for its probes.
+    /// In a pod, it trusts the port that the installation always gives to etcd.
     fn fallback(&self, client_url: &Endpoint) -> Option<Endpoint> {
         let options = self.dialer.options();
-        let url = on_host_of(client_url, self.installation.row().metrics_url.unwrap_or(USUAL_METRICS_URL))?;
+        if options.metrics_url.is_some() {
+            return None;
+        }
+        let of_installation = self.installation.row().metrics_url;
+        let url = on_host_of(client_url, of_installation.unwrap_or(USUAL_METRICS_URL))?;
         let is_verified = url.raw().starts_with("https:") && !options.insecure_skip_verify;
-        let is_of_rke2 = url.is_pod() && self.installation == InstallationKind::Rke2;
-        (options.metrics_url.is_none() && (url.is_loopback() || is_of_rke2 || is_verified)).then_some(url)
+        if url.is_loopback() || is_verified || (url.is_pod() && of_installation.is_some()) {
+            return Some(url);
+        }
+        None
     }
 
     pub(crate) async fn run(mut self, client_url: Endpoint) {

@@ -193,9 +193,10 @@ fn advise_on_too_much_data(input: &Evidence<'_>, db: &QuotaUse<'_>) -> Option<No
     if let Some(keys) = live_keys::find(input, in_use) {
         if share_in_use < FULL_IN_USE {
             let next = live_keys::recover().then(live_keys::make_room().only_if("if the db fills again"));
-            let groups =
-                if keys.groups.is_empty() { keys.groups } else { format!("; of the keys{}", keys.groups) };
-            let effect = sentence!("puts fail; {}{groups}", db.describe_use(in_use));
+            let mut effect = sentence!("puts fail; {}", db.describe_use(in_use));
+            if !keys.groups.is_empty() {
+                effect = sentence!("{}; of the keys, {}", effect, keys.groups.join(", "));
+            }
             return Some(NoSpaceAdvice { effect, next });
         }
         let next = keys.advice(input).then(live_keys::recover());

@@ -32,12 +32,18 @@ const LARGE_SHARE: f64 = 0.2;
 /// What fills the db.
 pub struct LiveKeys {
     pub cause: String,
-    /// The largest groups, such as `, about 99% is secrets`. Empty if they are unknown.
-    pub groups: String,
+    /// The largest groups, such as `about 99% is secrets`. Empty if they are unknown.
+    pub groups: Vec<String>,
     pub is_known: bool,
 }
 
 impl LiveKeys {
+    fn new(verb: &str, groups: Vec<String>, is_known: bool) -> Self {
+        let mut parts = vec![format!("live keys {verb}")];
+        parts.extend_from_slice(&groups);
+        Self { cause: parts.join(", "), groups, is_known }
+    }
+
     /// Returns the steps that come before a compaction.
     pub fn advice(&self, input: &Evidence<'_>) -> NextStep {
         if self.is_known {
@@ -87,7 +93,7 @@ fn from_estimate(input: &Evidence<'_>, estimate: &SizeEstimate, in_use: Bytes) -
     let large = estimate.groups.iter().filter(|(_, size)| size.share_of(total) > LARGE_SHARE);
     let groups = describe_groups(large.map(|(group, size)| (group, *size)), total, "about ");
     let verb = if is_known { "fill the db" } else { "seem to fill it" };
-    Some(LiveKeys { cause: format!("live keys {verb}{groups}"), groups, is_known })
+    Some(LiveKeys::new(verb, groups, is_known))
 }
 
 fn from_sizes(sizes: &KeySizes, in_use: Bytes) -> Option<LiveKeys> {
@@ -105,19 +111,19 @@ fn from_sizes(sizes: &KeySizes, in_use: Bytes) -> Option<LiveKeys> {
         large = deepest.or_else(|| level.rows(&sizes.groups).next()).into_iter().collect();
     }
     let groups = describe_groups(large.into_iter().map(|(group, size)| (group, size.live)), all, "");
-    Some(LiveKeys { cause: format!("live keys fill the db{groups}"), groups, is_known: true })
+    Some(LiveKeys::new("fill the db", groups, true))
 }
 
-/// Returns a text such as `, about 51% is secrets, about 48% is configmaps`.
+/// Returns a text such as `about 51% is secrets` for each group, the largest first.
 fn describe_groups<'a>(
     groups: impl Iterator<Item = (&'a KeyGroup, Bytes)>,
     total: Bytes,
     qualifier: &str,
-) -> String {
+) -> Vec<String> {
     let describe = |(group, size): (&KeyGroup, Bytes)| {
-        format!(", {qualifier}{} is {}", percent(size.share_of(total)), shortened(&group.label(), 60))
+        format!("{qualifier}{} is {}", percent(size.share_of(total)), shortened(&group.label(), 60))
     };
-    groups.sorted_by_key(|(_, size)| Reverse(*size)).map(describe).join("")
+    groups.sorted_by_key(|(_, size)| Reverse(*size)).map(describe).collect()
 }
 
 /// Returns the number of live keys if there are few old revisions.
@@ -135,7 +141,7 @@ fn from_counts(input: &Evidence<'_>, in_use: Bytes) -> Option<LiveKeys> {
     let size = Bytes(in_use.0.checked_div(keys)?);
     Some(LiveKeys {
         cause: format!("{} live keys of about {size} seem to fill it", thousands(keys)),
-        groups: String::new(),
+        groups: Vec::new(),
         is_known: false,
     })
 }

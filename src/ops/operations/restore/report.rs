@@ -76,7 +76,9 @@ impl RestoreReport {
                     .into(),
             );
         }
-        if let Some(bump) = restore.bump().filter(|_| restore.request.pasted.bump > 0) {
+        if restore.request.pasted.bump > 0
+            && let Some(bump) = restore.bump()
+        {
             notes.push(format!(
                 "The revision rises by {bump}, which covers --bump-revision. It is marked as compacted."
             ));

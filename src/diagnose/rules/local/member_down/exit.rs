@@ -115,7 +115,7 @@ fn explain_past_error(view: &ClusterEvidence, etcd: &LocalEtcd, fact: &Untrusted
         return Some(LocalCause::new(text, next).with_quote(error));
     }
     let text = format!("does not run. It exited {time} with an error that no longer holds: {fact}");
-    // An active unit restarts etcd by itself. It has not done that, so the steps are about the unit.
+    // The unit is started but has not restarted etcd. So the next step is to check the unit.
     let next = match started_unit {
         Some(unit) => unit.advice().after(remove_force_flag(etcd)),
         None => then_start(view, etcd, NextStep::default()),
