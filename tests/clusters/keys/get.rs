@@ -54,6 +54,7 @@ async fn values_are_printed_only_on_request_and_only_completely() {
             "{text}"
         );
     }
+    assert!(get(&[&pod.key]).out.contains("--value"));
     put(&cluster, "copy", &secret.value).await;
     put(&cluster, "/registry/secrets/shop/cut", &secret.value[..100]).await;
     for (key, form) in

@@ -25,6 +25,29 @@ async fn all_usual_flags_restore_a_member() {
     assert_eq!(member.get(NAMESPACE), "saved");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn bump_without_kubernetes_is_wrong_usage_and_its_advice_works() {
+    let mut member = SingleMember::newest().await;
+    member.put("key", "saved");
+    member.save("prod.db");
+    member.stop();
+    let flags = format!("{} --confirm=m1 --bump-revision=1000 --mark-compacted", member.flags);
+    member.host.expect(&flags, 2, "not from Kubernetes");
+    assert!(!member.host.path("has-run").exists());
+    let (report, _) = member.restore("--confirm=m1");
+    assert_eq!(report["revision"], 2);
+}
+
+#[test]
+fn command_for_another_member_keeps_the_path_and_the_skipped_hash_check() {
+    let host = RestoreHost::without_cluster();
+    let flags = format!("{ALONE},m2=http://127.0.0.1:2 --name=m1 --confirm=m1 --skip-hash-check");
+    let printed = host.expect(&flags, 0, "paths of this host").out;
+    let command = printed.lines().find(|line| line.contains("--name=m2")).unwrap();
+    let data_dir = format!("--data-dir={}", host.path("data").display());
+    assert!(command.contains(&data_dir) && command.contains("--raw"), "{command}");
+}
+
 #[test]
 fn flag_that_contradicts_the_plan_is_wrong_usage() {
     let host = RestoreHost::without_cluster();

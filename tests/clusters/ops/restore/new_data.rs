@@ -186,7 +186,9 @@ async fn each_distribution_is_referred_to_its_manual_unless_the_directory_is_new
             member.host.expect(&flags, 0, "--replicas=0");
             let url = &member.cluster.members()[0].peer_url;
             member.host.expect(&flags, 0, &format!("--name=m1 --initial-advertise-peer-urls={url} "));
-            member.host.expect(&format!("{flags} --static-pods"), 2, "--static-pods does not work");
+            for flag in ["--static-pods", "--raw", "--skip-hash-check"] {
+                member.host.expect(&format!("{flags} {flag}"), 2, &format!("{flag} does not work"));
+            }
             let text = recover("--dry-run").all();
             assert!(
                 text.to_lowercase().contains("delete no pod") && text.contains("snapshot save"),
