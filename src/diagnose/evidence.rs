@@ -34,8 +34,9 @@ pub enum LatestSnapshot {
         /// The time since any snapshot of the cluster passed a restore drill.
         drill_age: Option<Duration>,
     },
-    /// Another tool has saved it. It has no metadata file that could record a verification or a drill.
-    OfOtherTool { age: Duration },
+    /// No metadata file was read, so a verification or a drill is unknown.
+    /// For example, another tool has saved it.
+    AgeOnly { age: Duration },
 }
 
 /// The evidence that does not come from the poller. By default, no source was read.

@@ -4,7 +4,7 @@ pub(super) mod mode;
 
 use std::collections::BTreeMap;
 use std::mem::{replace, swap};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,6 +38,7 @@ use crate::model::ids::cluster_name;
 use crate::model::keys::KeyGroup;
 use crate::model::{ClusterEvidence, ClusterId, MemberId, Revision, Sentence, Severity};
 use crate::ops::journal::operation::Operation;
+use crate::ops::last_snapshot;
 use crate::ops::operations::delete::DeleteTarget;
 use mode::DashboardMode;
 
@@ -401,6 +402,20 @@ impl State {
     /// An operation in a recording does not run now.
     pub(crate) fn running_now(&self) -> Option<&Operation> {
         if self.mode.is_replay() { None } else { self.newest().operations.running() }
+    }
+
+    /// Returns the time and the file of the last snapshot, if it is not in the snapshot directory.
+    pub(crate) fn last_snapshot_elsewhere(&self, cluster: ClusterId) -> Option<(Timestamp, &Path)> {
+        let snapshots = &self.shown.snapshots;
+        let Some(Ok(_)) = &snapshots.listing else { return None };
+        let journal = &self.shown.operations.history;
+        let (taken_at, file) =
+            last_snapshot(journal, &self.session.snapshot_path, snapshots.saved(), Some(cluster))?;
+        let file = file?;
+        if snapshots.newest(cluster).is_some_and(|newest| newest.path == file) {
+            return None;
+        }
+        Some((taken_at, file))
     }
 
     /// Returns the number of events since the time on screen.

@@ -73,7 +73,7 @@ async fn find_newest(
         return Some(KnownSnapshot { latest: LatestSnapshot::None, ..KnownSnapshot::default() });
     };
     let Some(metadata) = &newest.metadata else {
-        let latest = LatestSnapshot::OfOtherTool { age: time_between(newest.taken_at, view.at) };
+        let latest = LatestSnapshot::AgeOnly { age: time_between(newest.taken_at, view.at) };
         return Some(KnownSnapshot { latest, file: Some(newest.path), ..KnownSnapshot::default() });
     };
     let mut drilled_at = None;

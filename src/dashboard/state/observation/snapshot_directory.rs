@@ -71,14 +71,14 @@ impl SnapshotDirectory {
         Some(self.newest(cluster).filter(|saved| self.is_verified(saved))?.metadata.as_ref()?.revision)
     }
 
-    pub fn backup(&self, cluster: Option<ClusterId>, now: Timestamp) -> LatestSnapshot {
-        let (Some(cluster), Some(Ok(_))) = (cluster, &self.listing) else { return LatestSnapshot::Unknown };
+    pub fn backup(&self, cluster: ClusterId, now: Timestamp) -> LatestSnapshot {
+        let Some(Ok(_)) = &self.listing else { return LatestSnapshot::Unknown };
         let Some(newest) = self.newest(cluster) else { return LatestSnapshot::None };
         let age = time_between(newest.taken_at, now);
         if newest.metadata.is_none()
             && self.verify_result(newest).is_none_or(|result| result.damages.is_empty())
         {
-            return LatestSnapshot::OfOtherTool { age };
+            return LatestSnapshot::AgeOnly { age };
         }
         let drill_age = last_drill(self.saved(), cluster).map(|at| time_between(at, now));
         LatestSnapshot::Taken { age, verified: self.is_verified(newest), drill_age }

@@ -3,6 +3,7 @@
 pub(super) mod interrupted;
 pub(super) mod maintenance;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,9 +19,9 @@ use crate::diagnose::{
 };
 use crate::model::cluster::event::{EventKind, diff_views, starts_with_reason};
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
-use crate::model::units::age;
+use crate::model::units::{age, time_between};
 use crate::model::{
-    ClusterEvidence, ClusterView, Event, MemberState, Sentence, Severity, UntrustedText, sentence,
+    ClusterEvidence, ClusterId, ClusterView, Event, MemberState, Sentence, Severity, UntrustedText, sentence,
 };
 use crate::ops::restore_candidates;
 
@@ -175,11 +176,15 @@ fn diagnose_view(state: &mut State, evidence: &ClusterEvidence) -> Diagnosis {
     };
     let intact = if evidence.lost_cluster().is_none() { evidence.cluster_id } else { None };
     let demo = state.session.demo;
+    // The guide of the demo asks for the snapshot last.
+    let (backup, backup_file) = match intact {
+        Some(cluster) if demo.is_none() => latest_snapshot(state, cluster, evidence),
+        _ => (LatestSnapshot::Unknown, None),
+    };
     let sources = Sources {
-        // The guide of the demo asks for the snapshot last.
-        backup: if demo.is_some() { LatestSnapshot::Unknown } else { snapshots.backup(intact, evidence.at) },
+        backup,
         compacts_first: demo.is_some_and(|guide| guide.asks_for_compaction()),
-        backup_file: None,
+        backup_file: backup_file.as_deref(),
         restore_candidates: &candidates,
         backup_revision: evidence.cluster_id.and_then(|cluster| snapshots.verified_revision(cluster)),
         hashes: state.shown.hashes.as_ref(),
@@ -195,6 +200,20 @@ fn diagnose_view(state: &mut State, evidence: &ClusterEvidence) -> Diagnosis {
         diagnosis.findings.retain(|f| !f.can_wait);
     }
     diagnosis
+}
+
+/// Also returns the file, if it is not in the snapshot directory.
+fn latest_snapshot(
+    state: &State,
+    cluster: ClusterId,
+    view: &ClusterView,
+) -> (LatestSnapshot, Option<PathBuf>) {
+    match state.last_snapshot_elsewhere(cluster) {
+        Some((taken_at, file)) => {
+            (LatestSnapshot::AgeOnly { age: time_between(taken_at, view.at) }, Some(file.to_owned()))
+        }
+        None => (state.shown.snapshots.backup(cluster, view.at), None),
+    }
 }
 
 pub(super) fn on_hash_check(state: &mut State, mut check: HashCheck) {

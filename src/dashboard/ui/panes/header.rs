@@ -37,7 +37,6 @@ use crate::model::cluster::verdict::tolerated_failures_text;
 use crate::model::units::{age, time_between};
 use crate::model::{MemberState, Severity, VerdictKind};
 use crate::ops::journal::operation::Operation;
-use crate::ops::last_snapshot;
 
 const FROM_PROMETHEUS: &str = "from Prometheus: ping, lag and term are unknown; alarms are estimated";
 
@@ -264,15 +263,10 @@ fn describe_last_snapshot(state: &State) -> Option<String> {
     let cluster = state.shown.view.cluster_id?;
     let snapshots = &state.shown.snapshots;
     let Some(Ok(_)) = &snapshots.listing else { return None };
-    let journal = &state.shown.operations.history;
-    let last = last_snapshot(journal, &state.session.snapshot_path, snapshots.saved(), Some(cluster));
-    let newest = snapshots.newest(cluster);
-    if let Some((taken_at, Some(file))) = last
-        && newest.is_none_or(|newest| newest.path != file)
-    {
+    if let Some((taken_at, _)) = state.last_snapshot_elsewhere(cluster) {
         return Some(snapshot_line(state, taken_at, "in another directory"));
     }
-    let Some(newest) = newest else { return Some("last snapshot: none".into()) };
+    let Some(newest) = snapshots.newest(cluster) else { return Some("last snapshot: none".into()) };
     let detail = if snapshots.is_verified(newest) { "verified" } else { "not verified" };
     Some(snapshot_line(state, newest.taken_at, detail))
 }

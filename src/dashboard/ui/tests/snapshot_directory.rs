@@ -123,3 +123,23 @@ fn header_counts_a_snapshot_in_another_directory() {
     let screen = text(&mut s, 120, 40);
     assert!(screen.contains("last snapshot: just now, in another directory"), "{screen}");
 }
+
+#[test]
+fn finding_about_backups_counts_a_snapshot_in_another_directory() {
+    let view = crate::testing::cluster_without_findings(3);
+    let findings = |hours: Option<u64>| {
+        let mut s = state(&[]);
+        s.shown.snapshots.listing = Some(Ok(crate::snapshot::DirectoryListing::default()));
+        if let Some(hours) = hours {
+            s.shown.operations.history.last_snapshot = Some(view.at - Duration::from_secs(hours * 3600));
+            s.shown.operations.history.last_snapshot_file = Some("/backups/new.db".into());
+        }
+        send_view(&mut s, view.clone(), 0);
+        let found = s.shown.findings.iter().filter(|f| f.key.rule == crate::diagnose::RuleId::NoBackup);
+        found.map(|f| f.line().to_string()).collect::<Vec<_>>()
+    };
+    assert_eq!(findings(None).len(), 1);
+    assert_eq!(findings(Some(6)), Vec::<String>::new());
+    let old = findings(Some(27));
+    assert!(old.len() == 1 && old[0].contains("/backups/new.db"), "{old:?}");
+}

@@ -4,7 +4,7 @@
 //! 3. It is not verified.
 //! 4. No restore drill has passed, or the last one is older than 30 days.
 //!
-//! Cases 3 and 4 do not apply to a snapshot of another tool. There is no note if no directory was read.
+//! Cases 3 and 4 need the metadata file of the snapshot. There is no note if no directory was read.
 //!
 //! Example: the last snapshot is 2 h old and not verified, and no drill has run. The note asks to verify it.
 
@@ -45,14 +45,14 @@ fn no_backup(input: &Evidence<'_>, found: &mut FindingCollector) {
         LatestSnapshot::None => {
             found.add(Severity::Note, None, "no known snapshot of this cluster", save_step());
         }
-        LatestSnapshot::Taken { age, .. } | LatestSnapshot::OfOtherTool { age } if age > MAX_SNAPSHOT_AGE => {
+        LatestSnapshot::Taken { age, .. } | LatestSnapshot::AgeOnly { age } if age > MAX_SNAPSHOT_AGE => {
             report_old_snapshot(age, file, found);
         }
         LatestSnapshot::Taken { verified: false, .. } => report_unverified_snapshot(file, found),
         LatestSnapshot::Taken { verified: true, drill_age, .. } => {
             report_missing_drill(drill_age, file, found);
         }
-        LatestSnapshot::OfOtherTool { .. } | LatestSnapshot::Unknown => {}
+        LatestSnapshot::AgeOnly { .. } | LatestSnapshot::Unknown => {}
     }
 }
 
