@@ -158,6 +158,9 @@ fn add_m3_again(cluster: &EtcdHosts, etcdctl: &str, scheme: &str) {
     let remove = format!("{etcdctl} member remove $({etcdctl} member list | grep m3 | cut -d, -f1)");
     wait_for("the removal", || m1.try_run(&remove).into_result());
     wait_for_text(m3, "cat /var/log/etcd.log", "permanently removed");
+    // If m3 was the leader, m1 still forwards requests to it, and they get no response.
+    let health = format!("{etcdctl} endpoint health --command-timeout 5s");
+    wait_for("a leader", || m1.try_run(&health).into_result());
     let add = format!("{etcdctl} member add m3 --learner --peer-urls={scheme}://10.77.0.3:2380");
     wait_for("the learner", || m1.try_run(&add).into_result());
     m3.run(
