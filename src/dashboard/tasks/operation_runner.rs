@@ -51,6 +51,8 @@ pub(crate) struct OperationRunner {
     pub(crate) cluster: Option<Arc<SnapshotLister>>,
     /// The journal had this version when it was read last.
     known: Option<history::JournalVersion>,
+    /// The user can delete this file, and the journal does not change then.
+    last_snapshot_file: Option<PathBuf>,
     /// Cluster whose journal must be read again: it was requested during a read, which may have been too
     /// early.
     again: Option<ClusterId>,
@@ -77,6 +79,7 @@ impl OperationRunner {
             connection: None,
             cluster: None,
             known: None,
+            last_snapshot_file: None,
             again: None,
         }
     }
@@ -115,15 +118,16 @@ impl OperationRunner {
         self.read_if_changed(cluster);
     }
 
-    /// Works like [`Self::read`], but a journal that has not changed is not returned.
+    /// Works like [`Self::read`], but only if the journal has changed or its last snapshot is gone.
     pub(crate) fn read_if_changed(&mut self, cluster: ClusterId) {
         // Only one read runs at a time, because the disk may hang.
         let (Some(directory), None) = (self.journals.clone(), &self.reading) else { return };
         let known = self.known.clone();
+        let snapshot = self.last_snapshot_file.clone();
         let lister = self.cluster.clone();
         let read = spawn_blocking(move || {
             let state = history::journal_version(&directory, cluster);
-            if known.as_ref() == Some(&state) {
+            if known.as_ref() == Some(&state) && !snapshot.as_deref().is_some_and(history::is_gone) {
                 return None;
             }
             let mut history = history::read(&directory, cluster);
@@ -153,6 +157,7 @@ impl OperationRunner {
                     }
                     if let Ok(Some((state, history))) = read {
                         self.known = Some(state);
+                        self.last_snapshot_file.clone_from(&history.last_snapshot_file);
                         return RecordingEntry::Journal(Box::new(history));
                     }
                 }

@@ -322,7 +322,7 @@ impl OperationHistory {
 }
 
 /// Returns whether a file surely does not exist. A disk that hangs does not tell.
-fn is_gone(file: &Path) -> bool {
+pub(crate) fn is_gone(file: &Path) -> bool {
     file.is_absolute() && mounts::is_responding(file) && matches!(file.try_exists(), Ok(false))
 }
 

@@ -275,6 +275,20 @@ fn dashboard_lists_verifies_and_prunes_snapshots() {
 }
 
 #[test]
+fn open_dashboard_forgets_a_deleted_snapshot_in_another_directory() {
+    let test = OperationTest::new();
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("x.db");
+    let saved = run(&test, &["snapshot", "save", file.to_str().unwrap(), "--endpoints", &test.endpoints]);
+    assert_eq!(saved.code, 0, "{}", saved.all());
+    let p = test.etcdtop();
+    p.wait("last snapshot: just now, in another directory");
+    std::fs::remove_file(&file).unwrap();
+    p.wait("last snapshot: none");
+    p.wait("no known snapshot");
+}
+
+#[test]
 #[ignore = "make test-all: slow"]
 fn save_fails_and_leaves_no_file_when_the_member_is_lost() {
     let test = OperationTest::behind_a_proxy();

@@ -178,7 +178,7 @@ fn diagnose_view(state: &mut State, evidence: &ClusterEvidence) -> Diagnosis {
     let demo = state.session.demo;
     // The guide of the demo asks for the snapshot last.
     let (backup, backup_file) = match intact {
-        Some(cluster) if demo.is_none() => latest_snapshot(state, cluster, evidence),
+        Some(cluster) if demo.is_none() => backup_evidence(state, cluster, evidence),
         _ => (LatestSnapshot::Unknown, None),
     };
     let sources = Sources {
@@ -202,8 +202,8 @@ fn diagnose_view(state: &mut State, evidence: &ClusterEvidence) -> Diagnosis {
     diagnosis
 }
 
-/// Also returns the file, if it is not in the snapshot directory.
-fn latest_snapshot(
+/// Returns the latest snapshot for the rules, and its file if that is not in the snapshot directory.
+fn backup_evidence(
     state: &State,
     cluster: ClusterId,
     view: &ClusterView,
