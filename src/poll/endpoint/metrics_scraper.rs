@@ -165,3 +165,58 @@ fn on_host_of(endpoint: &Endpoint, url: &str) -> Option<Endpoint> {
     let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
     Endpoint::parse(&url.replace('*', &host)).ok()
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::mpsc;
+
+    use super::super::report::EndpointId;
+    use super::*;
+    use crate::etcd::ConnectionOptions;
+
+    fn fallback(
+        installation: InstallationKind,
+        client_url: &Endpoint,
+        skip_verify: bool,
+    ) -> Option<Endpoint> {
+        let options = ConnectionOptions { insecure_skip_verify: skip_verify, ..ConnectionOptions::default() };
+        let scraper = MetricsScraper {
+            dialer: Dialer::new(options, &[]).unwrap(),
+            reports: ReportSender { id: EndpointId(0), reports: mpsc::channel(1).0 },
+            reachability: watch::channel(Reachability::Unreachable).1,
+            mode: watch::channel(PollMode::Standby).1,
+            trigger: watch::channel(0).1,
+            interval: Duration::ZERO,
+            installation,
+        };
+        scraper.fallback(client_url)
+    }
+
+    #[test]
+    fn fallback_in_a_pod_is_only_the_port_of_the_installation() {
+        use InstallationKind::{K3s, OpenShift, Rke2, StatefulSet, Talos, Unknown};
+        let pod = Endpoint::pod("etcd-0", 2379);
+        for (installation, expected) in [
+            (Rke2, Some("pod/etcd-0:2381")),
+            (K3s, Some("pod/etcd-0:2381")),
+            (OpenShift, Some("pod/etcd-0:2381")),
+            (Talos, Some("pod/etcd-0:2383")),
+            (StatefulSet, None),
+            (Unknown, None),
+        ] {
+            for skip_verify in [false, true] {
+                let found = fallback(installation, &pod, skip_verify);
+                assert_eq!(found.as_ref().map(Endpoint::raw), expected, "{installation:?}, {skip_verify}");
+            }
+        }
+    }
+
+    #[test]
+    fn fallback_on_another_host_needs_a_verified_certificate() {
+        let remote = Endpoint::parse("https://10.0.0.2:2379").unwrap();
+        let verified = fallback(InstallationKind::OpenShift, &remote, false);
+        assert_eq!(verified.as_ref().map(Endpoint::raw), Some("https://10.0.0.2:2381"));
+        assert_eq!(fallback(InstallationKind::OpenShift, &remote, true), None);
+        assert_eq!(fallback(InstallationKind::Rke2, &remote, false), None);
+    }
+}
