@@ -20,7 +20,7 @@ use crate::ops::engine::launch::{
     LaunchError, PreparedOperation, RunningOperation, access_mode, launch, prepare,
 };
 use crate::ops::journal::OperationOutcome;
-use crate::ops::journal::history::{self, OperationHistory};
+use crate::ops::journal::history::{self, OperationHistory, SnapshotPresence};
 use crate::ops::journal::operation::{Operation, OperationLine};
 use crate::ops::operations::member::unfinished::ReplacementReminders;
 use crate::ops::operations::snapshot::save::remove_stale_parts;
@@ -51,8 +51,7 @@ pub(crate) struct OperationRunner {
     pub(crate) cluster: Option<Arc<SnapshotLister>>,
     /// The journal had this version when it was read last.
     known: Option<history::JournalVersion>,
-    /// The user can delete this file, and the journal does not change then.
-    last_snapshot_file: Option<PathBuf>,
+    snapshot_presence: Option<SnapshotPresence>,
     /// Cluster whose journal must be read again: it was requested during a read, which may have been too
     /// early.
     again: Option<ClusterId>,
@@ -79,7 +78,7 @@ impl OperationRunner {
             connection: None,
             cluster: None,
             known: None,
-            last_snapshot_file: None,
+            snapshot_presence: None,
             again: None,
         }
     }
@@ -118,16 +117,16 @@ impl OperationRunner {
         self.read_if_changed(cluster);
     }
 
-    /// Works like [`Self::read`], but only if the journal has changed or its last snapshot is gone.
+    /// Works like [`Self::read`], but only if the journal or the presence of its last snapshot has changed.
     pub(crate) fn read_if_changed(&mut self, cluster: ClusterId) {
         // Only one read runs at a time, because the disk may hang.
         let (Some(directory), None) = (self.journals.clone(), &self.reading) else { return };
         let known = self.known.clone();
-        let snapshot = self.last_snapshot_file.clone();
+        let snapshot = self.snapshot_presence.clone();
         let lister = self.cluster.clone();
         let read = spawn_blocking(move || {
             let state = history::journal_version(&directory, cluster);
-            if known.as_ref() == Some(&state) && !snapshot.as_deref().is_some_and(history::is_gone) {
+            if known.as_ref() == Some(&state) && !snapshot.is_some_and(|snapshot| snapshot.has_changed()) {
                 return None;
             }
             let mut history = history::read(&directory, cluster);
@@ -157,7 +156,7 @@ impl OperationRunner {
                     }
                     if let Ok(Some((state, history))) = read {
                         self.known = Some(state);
-                        self.last_snapshot_file.clone_from(&history.last_snapshot_file);
+                        self.snapshot_presence.clone_from(&history.snapshot_presence);
                         return RecordingEntry::Journal(Box::new(history));
                     }
                 }

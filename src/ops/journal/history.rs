@@ -216,6 +216,9 @@ pub struct OperationHistory {
     pub last_snapshot: Option<Timestamp>,
     #[serde(skip)]
     pub last_snapshot_file: Option<PathBuf>,
+    /// The two fields above are `None` if the file is gone. This one still has its path.
+    #[serde(skip)]
+    pub snapshot_presence: Option<SnapshotPresence>,
     /// Members with other data than the majority, from the newest hash check that could tell.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub different_data: Vec<MemberId>,
@@ -321,8 +324,26 @@ impl OperationHistory {
     }
 }
 
+/// The file of the last snapshot in a journal, and whether it was gone when the journal was read.
+/// A user can delete or unmount the file, and bring it back. That does not change the journal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SnapshotPresence {
+    file: PathBuf,
+    is_gone: bool,
+}
+
+impl SnapshotPresence {
+    fn new(file: PathBuf) -> Self {
+        Self { is_gone: is_gone(&file), file }
+    }
+
+    pub(crate) fn has_changed(&self) -> bool {
+        is_gone(&self.file) != self.is_gone
+    }
+}
+
 /// Returns whether a file surely does not exist. A disk that hangs does not tell.
-pub(crate) fn is_gone(file: &Path) -> bool {
+fn is_gone(file: &Path) -> bool {
     file.is_absolute() && mounts::is_responding(file) && matches!(file.try_exists(), Ok(false))
 }
 
@@ -363,7 +384,8 @@ pub fn read(directory: &Path, cluster: ClusterId) -> OperationHistory {
         history.read_line(&line, &mut operations);
     }
     history.operations.extend(operations.into_iter().map(StoredOperation::into_summary));
-    if history.last_snapshot_file.as_deref().is_some_and(is_gone) {
+    history.snapshot_presence = history.last_snapshot_file.clone().map(SnapshotPresence::new);
+    if history.snapshot_presence.as_ref().is_some_and(|snapshot| snapshot.is_gone) {
         history.last_snapshot = None;
         history.last_snapshot_file = None;
     }
@@ -376,7 +398,7 @@ pub fn read(directory: &Path, cluster: ClusterId) -> OperationHistory {
     history
 }
 
-/// While this value is the same, the journal need not be read again.
+/// While this value and the [`SnapshotPresence`] are the same, the journal need not be read again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct JournalVersion {
     length: u64,

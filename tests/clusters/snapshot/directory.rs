@@ -275,17 +275,22 @@ fn dashboard_lists_verifies_and_prunes_snapshots() {
 }
 
 #[test]
-fn open_dashboard_forgets_a_deleted_snapshot_in_another_directory() {
+fn snapshot_in_another_directory_counts_while_its_file_exists() {
     let test = OperationTest::new();
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("x.db");
     let saved = run(&test, &["snapshot", "save", file.to_str().unwrap(), "--endpoints", &test.endpoints]);
     assert_eq!(saved.code, 0, "{}", saved.all());
     let p = test.etcdtop();
-    p.wait("last snapshot: just now, in another directory");
-    std::fs::remove_file(&file).unwrap();
+    p.wait(", in another directory");
+    let renamed = file.with_extension("old");
+    std::fs::rename(&file, &renamed).unwrap();
     p.wait("last snapshot: none");
     p.wait("no known snapshot");
+    std::fs::rename(&renamed, &file).unwrap();
+    p.wait_until("the snapshot", |s| {
+        s.contains(", in another directory") && !s.contains("no known snapshot")
+    });
 }
 
 #[test]
