@@ -43,7 +43,7 @@ pub(crate) struct MetricsScraper {
 impl MetricsScraper {
     /// Any user can listen on the usual port.
     /// etcdtop can check its owner on this host, and elsewhere only its certificate.
-    /// In a pod, it trusts the port that the installation always gives to etcd.
+    /// In a pod, it tries only the metrics port of the installation, without these checks.
     fn fallback(&self, client_url: &Endpoint) -> Option<Endpoint> {
         let options = self.dialer.options();
         if options.metrics_url.is_some() {
@@ -173,6 +173,7 @@ mod tests {
     use super::super::report::EndpointId;
     use super::*;
     use crate::etcd::ConnectionOptions;
+    use crate::model::endpoint::Transport;
 
     fn fallback(
         installation: InstallationKind,
@@ -197,16 +198,17 @@ mod tests {
         use InstallationKind::{K3s, OpenShift, Rke2, StatefulSet, Talos, Unknown};
         let pod = Endpoint::pod("etcd-0", 2379);
         for (installation, expected) in [
-            (Rke2, Some("pod/etcd-0:2381")),
-            (K3s, Some("pod/etcd-0:2381")),
-            (OpenShift, Some("pod/etcd-0:2381")),
-            (Talos, Some("pod/etcd-0:2383")),
+            (Rke2, Some(("pod/etcd-0:2381", Transport::Plain))),
+            (K3s, Some(("pod/etcd-0:2381", Transport::Plain))),
+            (OpenShift, Some(("pod/etcd-0:2381", Transport::Tls))),
+            (Talos, Some(("pod/etcd-0:2383", Transport::Tls))),
             (StatefulSet, None),
             (Unknown, None),
         ] {
             for skip_verify in [false, true] {
-                let found = fallback(installation, &pod, skip_verify);
-                assert_eq!(found.as_ref().map(Endpoint::raw), expected, "{installation:?}, {skip_verify}");
+                let url = fallback(installation, &pod, skip_verify);
+                let found = url.as_ref().map(|url| (url.raw(), url.transport()));
+                assert_eq!(found, expected, "{installation:?}, {skip_verify}");
             }
         }
     }
