@@ -1,6 +1,7 @@
 //! A finding about a setting or a limit has its value and its file.
 
 use etcdtop::host::binaries::Binaries;
+use etcdtop::model::Bytes;
 use serde_json::Value;
 
 use super::{WIPE, diagnose, restart_after, wait_for_crash_loop};
@@ -89,7 +90,10 @@ fn full_tmpfs_has_need_and_margin_and_the_error_before_the_restart() {
     }
     let report = report(m1);
     let disk = expect_clues(&report, "disk_nearly_full", &[]);
-    assert_eq!(disk["line"].to_string().matches(" 46 MiB").count(), 2, "{report:#}");
+    // The size in use also counts the pages that the last commit has freed, so it differs between runs.
+    let status = m1.try_run(&etcdctl(m1, "endpoint status -w json")).json();
+    let in_use = Bytes(status[0]["Status"]["dbSizeInUse"].as_u64().unwrap());
+    assert_eq!(disk["line"].to_string().matches(&format!(" {in_use}")).count(), 2, "{in_use}: {report:#}");
     expect_clues(&report, "restart_loop", &["no space left on device"]);
     m1.run(&format!("rm /var/lib/etcd/filler; {}", etcdctl(m1, "defrag")));
 }
