@@ -27,7 +27,7 @@ pub use contents::page_map::PageMapSlot;
 pub use contents::rescue::rescue_key;
 pub use directory::comparison::{NewSnapshot, SnapshotOrigin};
 pub use directory::data_loss::DataLoss;
-pub use directory::hold::{HeldSnapshot, Hold};
+pub use directory::hold::{HeldSnapshot, Hold, UnheldLoss};
 pub use directory::identity::{is_of_cluster, mark_other_clusters, mark_shared_ids};
 pub use directory::listing::{
     DirectoryListing, FileStamp, SavedSnapshot, held_before, last_drill, list, newest, read_snapshot,

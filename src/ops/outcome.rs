@@ -11,7 +11,7 @@ use super::plan::{Step, StepAction};
 use crate::model::cluster::hashes::HashCheck;
 use crate::model::units::{latency, short_duration};
 use crate::model::{Bytes, Sentence, Severity, sentence};
-use crate::snapshot::HeldSnapshot;
+use crate::snapshot::{HeldSnapshot, UnheldLoss};
 
 /// How a step ended. Each text gives the reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,6 +131,8 @@ pub struct StepStats {
     /// The snapshot has shown a data loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held: Option<Box<HeldSnapshot>>,
+    #[serde(skip)]
+    pub unheld_loss: Option<UnheldLoss>,
     /// The directory had no snapshot of the cluster, so it could not show a data loss.
     #[serde(skip)]
     pub is_first_snapshot: bool,

@@ -7,5 +7,6 @@ mod etcdutl;
 pub mod formats;
 mod holds;
 mod nightly;
+mod no_hold;
 mod random_nights;
 mod second_save;

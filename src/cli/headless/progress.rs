@@ -184,6 +184,9 @@ impl<'a> ProgressPrinter<'a> {
                 if let Some((step, _)) = self.operation.steps.get(step) {
                     self.format_step(step, &end, &stats).print_on_stderr();
                 }
+                if let Some(loss) = stats.unheld_loss {
+                    warning!("{loss}");
+                }
             }
             OperationEvent::JournalFailed { reason } => {
                 line = None;

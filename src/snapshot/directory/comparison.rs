@@ -222,8 +222,8 @@ impl NewSnapshot<'_> {
         }
         let data = if current_revision(&file) > current_revision(self.file) {
             ExistingData::Newer
-        } else if self.find_loss(old, Some(&file)).is_some() {
-            ExistingData::Lost
+        } else if let Some(loss) = self.find_loss(old, Some(&file)) {
+            ExistingData::Lost(loss)
         } else {
             ExistingData::Continued
         };

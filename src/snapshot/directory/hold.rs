@@ -77,6 +77,16 @@ pub struct HeldSnapshot {
     pub loss: DataLoss,
 }
 
+/// A data loss for which `--no-hold` has made no hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnheldLoss(pub DataLoss);
+
+impl std::fmt::Display for UnheldLoss {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}; not held (--no-hold)", self.0)
+    }
+}
+
 impl std::fmt::Display for HeldSnapshot {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}. The last snapshot before that is held: {}", self.loss, self.file.display())

@@ -23,7 +23,8 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::hold::Hold;
+use super::data_loss::DataLoss;
+use super::hold::{Hold, UnheldLoss};
 use crate::os::files::with_suffix;
 
 /// Whether a data loss makes a hold. Existing holds stay in both cases.
@@ -73,7 +74,7 @@ pub(super) enum ExistingData {
     /// It has a higher revision, for example because the member has a lag.
     Newer,
     /// The new snapshot has lost data that it has.
-    Lost,
+    Lost(DataLoss),
 }
 
 /// The decision for a new snapshot.
@@ -83,6 +84,7 @@ pub struct Placement {
     pub loss_count: u32,
     /// The files to hold, by their present names.
     pub new_holds: Vec<(PathBuf, Hold)>,
+    pub unheld_loss: Option<UnheldLoss>,
     pub old_file: OldFile,
 }
 
@@ -102,11 +104,23 @@ pub(super) fn decide(facts: &TargetFacts, policy: HoldPolicy) -> Placement {
     if !facts.last_before_loss.is_empty() {
         loss_count = loss_count.saturating_add(1);
     }
-    let new_holds = match policy {
-        HoldPolicy::Hold => facts.last_before_loss.clone(),
-        HoldPolicy::NoHold => Vec::new(),
+    let (new_holds, unheld_loss) = match policy {
+        HoldPolicy::Hold => (facts.last_before_loss.clone(), None),
+        HoldPolicy::NoHold => (Vec::new(), new_loss(facts).map(UnheldLoss)),
     };
-    Placement { loss_count, new_holds, old_file: decide_old_file(facts, policy, loss_count) }
+    Placement { loss_count, new_holds, unheld_loss, old_file: decide_old_file(facts, policy, loss_count) }
+}
+
+/// Returns the data loss for which a file is held or kept by default.
+fn new_loss(facts: &TargetFacts) -> Option<DataLoss> {
+    if let Some((_, hold)) = facts.last_before_loss.last() {
+        return Some(hold.loss);
+    }
+    let ExistingFile::SameCluster { data: ExistingData::Lost(loss), loss_count } = facts.existing else {
+        return None;
+    };
+    let is_reported = loss_count.is_some_and(|count| count < facts.earlier_losses);
+    if is_reported { None } else { Some(loss) }
 }
 
 fn decide_old_file(facts: &TargetFacts, policy: HoldPolicy, loss_count: u32) -> OldFile {
@@ -127,8 +141,8 @@ fn decide_old_file(facts: &TargetFacts, policy: HoldPolicy, loss_count: u32) -> 
         return OldFile::Replace;
     }
     match (data, policy) {
-        (ExistingData::Continued, _) | (ExistingData::Lost, HoldPolicy::NoHold) => OldFile::Replace,
-        (ExistingData::Lost, HoldPolicy::Hold) => OldFile::Keep("it has data that the new snapshot lacks"),
+        (ExistingData::Continued, _) | (ExistingData::Lost(_), HoldPolicy::NoHold) => OldFile::Replace,
+        (ExistingData::Lost(_), HoldPolicy::Hold) => OldFile::Keep("it has data that the new snapshot lacks"),
         (ExistingData::Newer, _) => OldFile::Keep("it has a higher revision"),
     }
 }
@@ -166,6 +180,8 @@ mod tests {
     use super::*;
     use crate::testing::hold;
 
+    const LOSS: DataLoss = DataLoss::Keys { before: 500, after: 7 };
+
     const fn own(data: ExistingData, loss_count: Option<u32>) -> ExistingFile {
         ExistingFile::SameCluster { data, loss_count }
     }
@@ -198,14 +214,29 @@ mod tests {
             (own(Newer, Some(1)), None, "keep", "keep"),
             (own(Newer, Some(0)), None, "replace", "replace"),
             (own(Newer, None), Some("a.db"), "hold", "replace"),
-            (own(Lost, Some(1)), None, "keep", "replace"),
-            (own(Lost, Some(1)), Some("a.db"), "hold", "replace"),
-            (own(Lost, Some(1)), Some("b.db"), "replace", "replace"),
-            (own(Lost, None), Some("b.db"), "keep", "replace"),
+            (own(Lost(LOSS), Some(1)), None, "keep", "replace"),
+            (own(Lost(LOSS), Some(1)), Some("a.db"), "hold", "replace"),
+            (own(Lost(LOSS), Some(1)), Some("b.db"), "replace", "replace"),
+            (own(Lost(LOSS), None), Some("b.db"), "keep", "replace"),
         ] {
             let facts = facts(existing, last_before_loss);
             let actions = [HoldPolicy::Hold, HoldPolicy::NoHold].map(|policy| action(&facts, policy));
             assert_eq!(actions, [by_default, with_no_hold], "{facts:?}");
+        }
+    }
+
+    #[test]
+    fn no_hold_reports_each_loss_that_protects_a_file_by_default() {
+        for (existing, last_before_loss, expected) in [
+            (own(Continued, Some(1)), None, None),
+            (Missing, Some("b.db"), Some(hold().loss)),
+            (own(Lost(LOSS), Some(1)), None, Some(LOSS)),
+            (own(Lost(LOSS), None), None, Some(LOSS)),
+            (own(Lost(LOSS), Some(0)), None, None),
+        ] {
+            let facts = facts(existing, last_before_loss);
+            assert_eq!(decide(&facts, HoldPolicy::NoHold).unheld_loss, expected.map(UnheldLoss), "{facts:?}");
+            assert_eq!(decide(&facts, HoldPolicy::Hold).unheld_loss, None);
         }
     }
 

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use super::comparison::NewSnapshot;
-use super::hold::{HeldSnapshot, Hold};
+use super::hold::{HeldSnapshot, Hold, UnheldLoss};
 use super::listing::{SavedSnapshot, list, list_in, read_snapshot_in};
 use super::metadata::{SnapshotMetadata, read_json};
 use super::placement::{OldFile, Placement};
@@ -23,6 +23,7 @@ const MANY_HELD_FILES: usize = 3;
 pub struct PlacementReport {
     /// The last snapshot before a data loss.
     pub held: Option<HeldSnapshot>,
+    pub unheld_loss: Option<UnheldLoss>,
     pub warnings: Vec<Sentence>,
     /// Whether the target had no earlier snapshot of the cluster.
     pub is_first: bool,
@@ -38,7 +39,11 @@ impl PlacementReport {
         renamed: &Path,
         list_command: &str,
     ) -> Self {
-        let mut report = Self { is_first: new.previous(saved).is_none(), ..Self::default() };
+        let mut report = Self {
+            unheld_loss: placement.unheld_loss,
+            is_first: new.previous(saved).is_none(),
+            ..Self::default()
+        };
         if let Some((path, hold)) = placement.new_holds.last() {
             let path = if path == new.path { renamed } else { path };
             report.held = Some(HeldSnapshot { file: path.to_owned(), loss: hold.loss });

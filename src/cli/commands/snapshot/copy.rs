@@ -32,8 +32,8 @@ use crate::os::activity::Activity;
 use crate::os::signals::Signals;
 use crate::os::{programs, require_linux};
 use crate::snapshot::{
-    HeldSnapshot, HoldPolicy, NewSnapshot, PlacementReport, SnapshotMetadata, SnapshotOrigin, Verification,
-    check_directory, check_trailer_and_metadata, verify_and_store,
+    HeldSnapshot, HoldPolicy, NewSnapshot, PlacementReport, SnapshotMetadata, SnapshotOrigin, UnheldLoss,
+    Verification, check_directory, check_trailer_and_metadata, verify_and_store,
 };
 
 const RCLONE_PROBE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -163,15 +163,23 @@ impl fmt::Display for CopyTarget {
 }
 
 pub(super) enum CopyOutcome {
-    /// Has the file that is now held at the target, if the copy has shown a data loss.
-    Copied(Option<HeldSnapshot>),
+    /// With a data loss that the copy has shown at the target, one of the fields is set.
+    Copied {
+        held: Option<HeldSnapshot>,
+        unheld_loss: Option<UnheldLoss>,
+    },
     Signal(u8),
 }
 
 pub(super) fn run(args: &CopyArgs, format: OutputFormat) -> Result<Exit> {
     match copy(args, format)? {
-        CopyOutcome::Copied(None) => Ok(Exit::Done),
-        CopyOutcome::Copied(Some(held)) => {
+        CopyOutcome::Copied { held: None, unheld_loss } => {
+            if let Some(loss) = unheld_loss {
+                warning!("{loss}");
+            }
+            Ok(Exit::Done)
+        }
+        CopyOutcome::Copied { held: Some(held), .. } => {
             failure!("the snapshot was copied, but {held}");
             Ok(Exit::Failed)
         }
@@ -226,7 +234,7 @@ pub(super) fn copy(args: &CopyArgs, format: OutputFormat) -> Result<CopyOutcome>
         OutputFormat::Table => stderr_line!("{copy}: the copy was read back, and equals the original"),
         OutputFormat::Json | OutputFormat::Jsonl => print_json(&serde_json::json!({ "copy": copy }))?,
     }
-    Ok(CopyOutcome::Copied(report.held))
+    Ok(CopyOutcome::Copied { held: report.held, unheld_loss: report.unheld_loss })
 }
 
 /// An hour for each GiB is enough for the upload and the comparison at 5 Mbit/s.

@@ -34,7 +34,7 @@ use crate::ops::plan::{CheckResult, PlanRequest, PreflightCheck, VerifyLevel};
 use crate::os::files::directory_of;
 use crate::os::require_linux;
 use crate::snapshot::{
-    DirectoryError, HeldSnapshot, HoldPolicy, RetentionPolicy, SavedSnapshot, SnapshotMetadata,
+    DirectoryError, HeldSnapshot, HoldPolicy, RetentionPolicy, SavedSnapshot, SnapshotMetadata, UnheldLoss,
     describe_many_holds_in, list, mark_other_clusters, mark_shared_ids, newest,
 };
 
@@ -137,7 +137,10 @@ pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &SaveArgs) -> 
             let args = CopyArgs { file: file.clone(), target, timeout, no_hold: args.no_hold };
             let outcome = copy::copy(&args, OutputFormat::Table);
             match outcome {
-                Ok(CopyOutcome::Copied(held)) => held_copy = held,
+                Ok(CopyOutcome::Copied { held, unheld_loss }) => {
+                    held_copy = held;
+                    warn_of_loss_in_copy(&run, unheld_loss);
+                }
                 Ok(CopyOutcome::Signal(number)) => {
                     add_outcome(&mut run, "the copy", Ok(Exit::Signal(number)));
                 }
@@ -221,6 +224,14 @@ fn add_outcome(run: &mut CommandRun, step: &str, outcome: Result<Exit>) {
     if exit != Exit::Done {
         let reason = format!("the snapshot was saved and verified, but {step} failed");
         run.set_result(exit, RunResult::Failed, reason);
+    }
+}
+
+/// Prints nothing if the save has printed the data loss already.
+fn warn_of_loss_in_copy(run: &CommandRun, loss: Option<UnheldLoss>) {
+    let Some(stats) = run.operation.as_ref().and_then(Operation::snapshot_stats) else { return };
+    if let (None, Some(loss)) = (stats.unheld_loss, loss) {
+        warning!("{loss}");
     }
 }
 

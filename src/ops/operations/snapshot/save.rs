@@ -277,6 +277,7 @@ fn finalize(
         note: Some(note),
         file: Some(file.clone()),
         held: report.held.map(Box::new),
+        unheld_loss: report.unheld_loss,
         is_first_snapshot: report.is_first,
         ..StepStats::default()
     })
