@@ -4,7 +4,7 @@ mod copies;
 pub(crate) mod directory;
 pub(super) mod disks;
 mod full_disk;
-mod mounts;
+pub(super) mod mounts;
 pub(super) mod reader;
 pub(super) mod repair_evidence;
 pub(crate) mod restore;

@@ -26,7 +26,7 @@ use rustix::io::Errno;
 /// With this first argument, etcdtop runs [`probe_main`].
 pub const PROBE_ARGUMENT: &str = "__mount-probe";
 /// The limit of Linux for one path.
-pub(super) const MAX_LINKS: u32 = 40;
+pub const MAX_LINKS: u32 = 40;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A slow start of the child process says nothing about a mount.

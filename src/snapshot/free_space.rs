@@ -36,6 +36,8 @@ pub enum DirectoryError {
     UnknownSpace(PathBuf, Errno),
     #[error("{0} is in memory")]
     InMemory(PathBuf),
+    #[error("{0} is in /etc/fstab, and is not mounted")]
+    NotMounted(PathBuf),
     #[error("{0} does not respond")]
     Timeout(PathBuf),
     #[error("{directory} has {free} free, {what} needs {size}, and {spare} must stay free")]

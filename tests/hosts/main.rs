@@ -22,6 +22,7 @@ mod terminal;
 mod tls;
 mod triage;
 mod trust;
+mod unmounted_disk;
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};

@@ -45,6 +45,7 @@ use crate::ops::journal::other_operation::LockStatus;
 use crate::ops::{OperationEvent, SnapshotLister, StopMode, StopReason};
 use crate::poll::{ClusterPoller, HostDemand, PollOptions, known_members, merge};
 use crate::recording::RecordingEntry;
+use crate::snapshot::DirectoryError;
 
 /// The journal is checked this often for changes by another etcdtop.
 const JOURNAL_INTERVAL: Duration = Duration::from_secs(3);
@@ -376,7 +377,13 @@ impl<'a> ClusterSource<'a> {
         } else if self.journal_read_at.elapsed() >= JOURNAL_INTERVAL {
             self.journal_read_at = Instant::now();
             self.operations.read_if_changed(id);
-            if state.screen == Screen::Snapshots || self.directory_listed_at.elapsed() >= DIRECTORY_INTERVAL {
+            // A blocked plan has told the user to mount the disk.
+            let awaits_mount =
+                matches!(state.newest().snapshots.free_space, Some(Err(DirectoryError::NotMounted(_))));
+            if state.screen == Screen::Snapshots
+                || awaits_mount
+                || self.directory_listed_at.elapsed() >= DIRECTORY_INTERVAL
+            {
                 self.directory_listed_at = Instant::now();
                 self.snapshots.start(SnapshotTask::List);
             }

@@ -22,7 +22,7 @@ use crate::cli::runtime::{
     wait_for_end,
 };
 use crate::config::{OutputFormat, parse_positive_duration};
-use crate::host::is_same_file;
+use crate::host::{HostFiles, is_same_file, missing_mount_of_new_directory};
 use crate::model::text::shell_quoted;
 use crate::model::units::short_duration;
 use crate::model::{Part, Sentence, sentence};
@@ -32,8 +32,8 @@ use crate::os::activity::Activity;
 use crate::os::signals::Signals;
 use crate::os::{programs, require_linux};
 use crate::snapshot::{
-    HeldSnapshot, HoldPolicy, NewSnapshot, PlacementReport, SnapshotMetadata, SnapshotOrigin, UnheldLoss,
-    Verification, check_directory, check_trailer_and_metadata, verify_and_store,
+    DirectoryError, HeldSnapshot, HoldPolicy, NewSnapshot, PlacementReport, SnapshotMetadata, SnapshotOrigin,
+    UnheldLoss, Verification, check_directory, check_trailer_and_metadata, verify_and_store,
 };
 
 const RCLONE_PROBE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -244,6 +244,9 @@ fn default_timeout(file: PathBuf) -> Duration {
 }
 
 fn check_target_directory(directory: &Path, source: &Path) -> Result<()> {
+    if let Some(mount_point) = missing_mount_of_new_directory(&HostFiles::this(), directory) {
+        bail!("{}: mount it", DirectoryError::NotMounted(mount_point));
+    }
     ensure!(
         directory.is_dir(),
         "there is no such directory: mount or create it, or use rclone:REMOTE:DIRECTORY"

@@ -23,6 +23,7 @@ use crate::cli::headless::run_plan;
 use crate::cli::output::{print_json, print_warning, warn_if_unwritten, write_stdout};
 use crate::cli::runtime::{DIRECTORY_TIMEOUT, Deadline, deadline_after, run_async};
 use crate::config::{OutputFormat, Settings, snapshot_dir};
+use crate::host::{HostFiles, missing_mount_of_new_directory};
 use crate::model::text::quoted_path;
 use crate::model::{ClusterEvidence, ClusterId, sentence};
 use crate::ops::journal::history::call_with_timeout;
@@ -299,10 +300,14 @@ fn with_holds(newest: &SavedSnapshot, saved: &[SavedSnapshot]) -> NewestSnapshot
     NewestSnapshot::Saved { snapshot: Box::new(newest.clone()), held_count: holds.count() }
 }
 
-/// Returns whether a directory is known not to exist. If a network disk hangs, the checks of the plan say so.
+/// Returns whether the user must create a directory. If its disk hangs or is not mounted, the checks of the
+/// plan say so: a new directory would be on the wrong disk.
 pub fn is_missing(directory: &Path) -> bool {
     let directory = directory.to_owned();
-    call_with_timeout(DIRECTORY_TIMEOUT, move || directory.exists()) == Some(false)
+    let is_missing = call_with_timeout(DIRECTORY_TIMEOUT, move || {
+        !directory.exists() && missing_mount_of_new_directory(&HostFiles::this(), &directory).is_none()
+    });
+    is_missing == Some(true)
 }
 
 /// A path with a / at its end can be a new directory.

@@ -13,7 +13,7 @@ use std::time::Duration;
 use super::{TIME_IN_NAME, VerifyLevel};
 use crate::advice::change::{Change, harmless};
 use crate::diagnose::MAX_SNAPSHOT_AGE;
-use crate::model::text::shell_quoted;
+use crate::model::text::{quoted_path, shell_quoted};
 use crate::model::units::{age, thousands, time_between};
 use crate::model::{ClusterEvidence, MemberId, MemberView, Role, sentence};
 use crate::ops::journal::history::PastOperation;
@@ -23,7 +23,7 @@ use crate::ops::plan::conditions::{MAX_LAG, has_caught_up, not_yet, removed, wai
 use crate::ops::plan::{PlanRequest, Step, StepAction, etcdctl_for_member};
 use crate::ops::table::StepKind;
 use crate::ops::table::properties::SnapshotFirst;
-use crate::snapshot::cluster_in_name;
+use crate::snapshot::{DirectoryError, cluster_in_name};
 
 /// A warning that asks for a snapshot first is answered by a snapshot of up to this age.
 const NEW_SNAPSHOT_AGE: Duration = Duration::from_secs(3600);
@@ -139,6 +139,11 @@ impl<'a> PlanBuilder<'a> {
             SnapshotFirst::ByDefault => "set --snapshot-dir, or run without a snapshot (--no-snapshot)",
         };
         match (&self.input.snapshot_space, source.db_size()) {
+            (Some(Err(reason @ DirectoryError::NotMounted(mount_point))), _) => {
+                let mount = Change::new("mount it").by_shell(format!("mount {}", quoted_path(mount_point)));
+                let otherwise = Change::new(other).only_if("if that fails");
+                self.block(reason.to_string(), mount.measured().then(otherwise));
+            }
             (Some(Err(reason)), _) => self.block(reason.to_string(), Change::new(other).measured()),
             (Some(Ok(space)), Some(size)) => match space.check(directory, size, "the snapshot") {
                 Ok(()) => self.pass(format!("{} free in {}", space.free, directory.display())),

@@ -12,7 +12,7 @@ use super::partial_file::{PartFile, SaveHandle};
 use super::stream::copy;
 use super::writer::{DiskLimits, SnapshotWriter, WrittenSnapshot, disk_error, internal_error};
 use crate::etcd::EtcdError;
-use crate::host::{HostFiles, may_share_disk_with_etcd};
+use crate::host::{HostFiles, may_share_disk_with_etcd, missing_mount_of_new_directory};
 use crate::model::keys::revisions::format_revision;
 use crate::model::units::quantity;
 use crate::model::{Bytes, ClusterEvidence, MemberId, MemberView, Revision, Sentence, UntrustedText};
@@ -170,10 +170,15 @@ fn first_free(file: PathBuf, is_free: impl Fn(&PathBuf) -> bool) -> PathBuf {
     std::iter::once(file.clone()).chain(others).find(is_free).unwrap_or(file)
 }
 
-/// Like [`check_directory`], but a disk that etcd does not use needs no spare space.
+/// Like [`check_directory`], but a new directory needs its mount, and a disk that etcd does not use needs no
+/// spare space.
 pub fn snapshot_space(directory: &Path) -> Result<DirectorySpace, DirectoryError> {
+    let host = HostFiles::this();
+    if let Some(mount_point) = missing_mount_of_new_directory(&host, directory) {
+        return Err(DirectoryError::NotMounted(mount_point));
+    }
     Ok(DirectorySpace {
-        can_be_filled: !may_share_disk_with_etcd(&HostFiles::this(), directory),
+        can_be_filled: !may_share_disk_with_etcd(&host, directory),
         ..check_directory(directory)?
     })
 }
@@ -192,11 +197,11 @@ fn open_free(file: &Path, size: Option<Bytes>) -> Result<(PartFile, fs::File), E
 /// Checks the directory and creates the partial file.
 pub(super) fn open(file: &Path, size: Option<Bytes>) -> Result<(PartFile, fs::File), EtcdError> {
     let directory = directory_of(file);
-    files::create_directory(directory, PathRule::Named)
-        .map_err(|e| disk_error("cannot create", directory, &e))?;
     snapshot_space(directory)
         .and_then(|space| space.check(directory, size.unwrap_or_default(), "the snapshot"))
         .map_err(|e| EtcdError::LocalFile { reason: e.to_string() })?;
+    files::create_directory(directory, PathRule::Named)
+        .map_err(|e| disk_error("cannot create", directory, &e))?;
     let directory = Directory::open(directory).map_err(|e| disk_error("cannot open", directory, &e))?;
     let path = part_of(file);
     // A killed process may have left it.

@@ -1,0 +1,75 @@
+//! The disk for the backups is in `/etc/fstab`, and is not mounted.
+
+use itertools::Itertools;
+
+use crate::etcd_hosts::EtcdHosts;
+use crate::host::Host;
+use crate::terminal::HostTerminal;
+use crate::wait_for;
+
+const FSTAB: &str = "none /mnt/my\\040backup tmpfs noauto,size=300m 0 0\n";
+const MOUNT: &str = "mount '/mnt/my backup'";
+
+fn prepare(host: &Host) {
+    host.write("/etc/fstab", FSTAB);
+    host.run("mkdir -p '/mnt/my backup'; ln -s '../mnt/my backup' /var/link");
+}
+
+fn files_below_mount_point(host: &Host) -> String {
+    host.run("find '/mnt/my backup' -mindepth 1")
+}
+
+#[test]
+fn no_command_creates_a_directory_below_a_missing_mount() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    prepare(m1);
+    m1.write(
+        "/root/fleet.toml",
+        format!(
+            "[contexts.prod]\nendpoints = [\"https://{}:2379\"]\ncacert = \"/etc/etcd/ca.crt\"\n\
+             cert = \"/etc/etcd/server.crt\"\nkey = \"/etc/etcd/server.key\"\n",
+            m1.address
+        ),
+    );
+    m1.run("etcdtop snapshot save /root/a.db");
+    for (command, code) in [
+        ("etcdtop snapshot save /var/link/etcd/", 3),
+        ("etcdtop snapshot save /var/link/etcd/a.db", 3),
+        ("etcdtop snapshot save /var/link/etcd/daily/", 3),
+        ("etcdtop snapshot save --snapshot-dir=/var/link/etcd", 3),
+        ("etcdtop snapshot save /var/link/etcd/ --all-contexts --config=/root/fleet.toml", 3),
+        ("etcdtop snapshot save /root/b.db --copy-to=/var/link/etcd", 1),
+        ("etcdtop snapshot copy /root/a.db /var/link/etcd", 1),
+    ] {
+        m1.try_run(command).expect_code(code).expect_text("/mnt/my backup is in /etc/fstab");
+        assert_eq!(files_below_mount_point(m1), "", "{command}");
+    }
+
+    let refusal = m1.try_run("etcdtop snapshot save '/mnt/my backup/etcd/'").expect_code(3);
+    let lines = refusal.out.lines().chain(refusal.err.lines()).map(str::trim);
+    m1.run(lines.filter(|line| line.starts_with("mount ")).exactly_one().ok().unwrap());
+    m1.run("etcdtop snapshot save '/mnt/my backup/etcd/' && etcdutl snapshot status /var/link/etcd/*.db");
+    m1.run("umount '/mnt/my backup'");
+    assert_eq!(files_below_mount_point(m1), "");
+
+    // etcdctl saves into a directory that exists, too.
+    m1.run("etcdtop snapshot save /var/link/a.db && etcdtop snapshot save /mnt/other/");
+}
+
+#[test]
+fn dashboard_saves_only_after_the_mount() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    prepare(m1);
+    let terminal = HostTerminal::start(m1, "etcdtop --snapshot-dir=/var/link/etcd");
+    terminal.wait("HEALTHY");
+    terminal.type_text("s");
+    terminal.wait(MOUNT);
+    assert_eq!(files_below_mount_point(m1), "");
+
+    m1.run(MOUNT);
+    terminal.wait("a check passes now");
+    terminal.type_text("\r");
+    wait_for("the snapshot", || m1.try_run("ls /var/link/etcd/*.db").into_result());
+}
