@@ -15,4 +15,5 @@ mod local_etcd;
 pub(crate) mod network;
 pub mod next_step;
 pub(crate) mod open_files;
+pub mod setting;
 pub(crate) mod verbs;

@@ -6,10 +6,13 @@ use itertools::Itertools;
 
 use super::change::{Change, harmless};
 use super::next_step::NextStep;
+use super::setting::AdvisedSetting;
 use crate::model::endpoint::is_loopback_url;
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::keys::revisions::format_revision;
-use crate::model::{Bytes, ClusterEvidence, Conflict, Endpoint, MemberView, Part, Sentence, sentence};
+use crate::model::{
+    Bytes, ClusterEvidence, Conflict, Endpoint, MemberView, Part, Sentence, UntrustedText, sentence,
+};
 
 impl MemberView {
     /// Returns what to do about an error of TLS or kubectl, or about an untrusted server.
@@ -140,6 +143,18 @@ impl ClusterEvidence {
         }
     }
 
+    /// Returns the words of a step that changes a setting on all members.
+    pub(crate) fn setting_advice(&self, setting: &AdvisedSetting) -> String {
+        self.installation().setting_advice(setting, self.config_file())
+    }
+
+    /// Returns the `--config-file` of a member on this host.
+    pub(crate) fn config_file(&self) -> Option<&UntrustedText> {
+        let running = self.members.iter().filter_map(|m| self.known_host(m)?.settings.as_deref());
+        let stored = self.local_etcd.iter().map(|etcd| &etcd.settings.settings);
+        running.chain(stored).next()?.values.get("config-file")
+    }
+
     /// Names the setting in the text for [`Self::quota_advice`]. Not every installation has it as a flag.
     pub(crate) fn quota_flag_or(&self, words: &'static str) -> &'static str {
         if self.installation().kind == InstallationKind::Unknown { "--quota-backend-bytes" } else { words }
@@ -147,11 +162,10 @@ impl ClusterEvidence {
 
     /// Adds the place of the setting to an advice that changes the quota.
     pub(crate) fn quota_advice(&self, advice: impl Into<NextStep>) -> NextStep {
-        let installation = self.installation();
-        if installation.kind == InstallationKind::Unknown {
+        if self.installation().kind == InstallationKind::Unknown && self.config_file().is_none() {
             return advice.into();
         }
-        let set = Change::new(installation.flag_advice("quota-backend-bytes", "BYTES"));
+        let set = Change::new(self.setting_advice(&AdvisedSetting::Quota));
         advice.into().then(set.only_if("to change the quota"))
     }
 

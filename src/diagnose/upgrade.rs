@@ -24,9 +24,9 @@ use super::diagnoser::Diagnoser;
 use super::evidence::{LatestSnapshot, Sources};
 use super::finding::{Finding, FindingKind};
 use crate::advice::change::{Change, harmless};
-use crate::advice::next_step::{Action, Means};
+use crate::advice::next_step::{Action, Means, NextStep};
 use crate::model::cluster::upgrade::{cluster_version, downgrade_target, minor_of, release_of};
-use crate::model::version::flags::{FlagInUse, unsupported_flags};
+use crate::model::version::flags::{ConfigKey, FlagInUse, unsupported_flags};
 use crate::model::version::known_defects::{UPGRADE_TO_3_6, defects_of, is_supported, last_fix_for};
 use crate::model::version::{MinorVersion, Release, V3_5, V3_7};
 use crate::model::{ClusterEvidence, ClusterView, Part, Severity};
@@ -333,17 +333,30 @@ fn add_unsupported_flag(check: &mut UpgradeCheck, member: &str, used: &FlagInUse
     } else if flag.name.ends_with("peer-skip-client-san-verification") {
         let line =
             format!("{member} has {text}, and {target} ignores it, so it can refuse the other members");
-        let next = next.then(
-            Change::new(
-                "in a config file, the key is skip-client-san-verification below peer-transport-security",
-            )
-            .measured(),
+        check.add(
+            "setting_ignored",
+            Severity::Critical,
+            line,
+            with_config_key(next, flag.config_key, target),
         );
-        check.add("setting_ignored", Severity::Critical, line, next);
     } else {
         let line = format!("{member} has {text} in its environment or config file, and {target} ignores it");
-        check.add("setting_ignored", Severity::Warning, line, next);
+        check.add("setting_ignored", Severity::Warning, line, with_config_key(next, flag.config_key, target));
     }
+}
+
+fn with_config_key(next: NextStep, key: ConfigKey, target: MinorVersion) -> NextStep {
+    let text = match key {
+        ConfigKey::Same => return next,
+        ConfigKey::Other(key) => format!("in a config file, the key is {key}"),
+        ConfigKey::InSection { section, key } => {
+            format!("in a config file, the key is {key} below {section}")
+        }
+        ConfigKey::Missing => {
+            format!("use flags instead of a config file, in which {target} has no key for it")
+        }
+    };
+    next.then(Change::new(text).measured())
 }
 
 #[cfg(test)]

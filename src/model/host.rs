@@ -19,6 +19,7 @@ use itertools::Itertools;
 use super::ids::Bytes;
 use super::text::UntrustedText;
 use super::units::{parse_duration, percent};
+use super::version::{MinorVersion, V3_6};
 use settings::MemberSettings;
 
 /// etcd allocates a file of about this size for each segment of its write-ahead log.
@@ -176,6 +177,7 @@ pub struct StorageFlags {
     pub quota: Option<UntrustedText>,
     pub compaction_mode: Option<UntrustedText>,
     pub compaction_retention: Option<UntrustedText>,
+    pub is_from_config_file: bool,
 }
 
 /// What the auto-compaction keeps.
@@ -191,14 +193,22 @@ pub fn is_zero(value: &UntrustedText) -> bool {
 }
 
 impl StorageFlags {
-    /// Returns whether a retention other than zero is set.
-    pub(crate) fn has_auto_compaction(&self) -> bool {
-        !self.compaction_retention.as_ref().is_none_or(is_zero)
+    /// Returns whether etcd ignores the retention: before 3.6, a config file has no default for the mode.
+    pub(crate) fn lacks_compaction_mode(&self, version: Option<MinorVersion>) -> bool {
+        self.is_from_config_file && self.compaction_mode.is_none() && version.is_some_and(|v| v < V3_6)
+    }
+
+    /// Returns whether etcd uses a retention other than zero.
+    pub(crate) fn has_auto_compaction(&self, version: Option<MinorVersion>) -> bool {
+        !self.compaction_retention.as_ref().is_none_or(is_zero) && !self.lacks_compaction_mode(version)
     }
 
     /// Returns `None` without auto-compaction (`parseCompactionRetention` in etcd).
-    pub(crate) fn retention(&self) -> Option<Retention> {
-        let text = self.compaction_retention.as_ref().filter(|kept| !is_zero(kept))?.raw();
+    pub(crate) fn retention(&self, version: Option<MinorVersion>) -> Option<Retention> {
+        if !self.has_auto_compaction(version) {
+            return None;
+        }
+        let text = self.compaction_retention.as_ref()?.raw();
         let is_by_revision = self.compaction_mode.as_ref().is_some_and(|mode| mode.raw() == "revision");
         Some(match (text.parse::<u64>(), is_by_revision) {
             (Ok(count), true) => Retention::Revisions(count),

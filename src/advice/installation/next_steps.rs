@@ -6,9 +6,10 @@ use super::manuals::{Manual, Procedure};
 use super::row::Repairs;
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::{Means, NextStep};
-use crate::model::Sentence;
+use crate::advice::setting::AdvisedSetting;
 use crate::model::host::local_etcd::CertificateFile;
 use crate::model::installation::{Installation, InstallationKind};
+use crate::model::{Sentence, UntrustedText};
 
 impl Installation {
     /// Returns `by_distribution` if the kind [is managed](InstallationKind::is_managed).
@@ -41,10 +42,27 @@ impl Installation {
         }
     }
 
-    /// Returns the words of a step that sets a flag of etcd. `flag` has no leading dashes.
-    pub fn flag_advice(&self, flag: &str, value: &str) -> String {
-        let variable = format!("ETCD_{}", flag.to_uppercase().replace('-', "_"));
-        self.fill(self.row().set_flag, &[("flag", flag), ("variable", &variable), ("value", value)])
+    /// Returns the words of a step that changes a setting of etcd.
+    /// With a config file, etcd ignores its flags and variables.
+    pub fn setting_advice(&self, setting: &AdvisedSetting, config_file: Option<&UntrustedText>) -> String {
+        // A distribution writes that file again at each start.
+        if let Some(path) = config_file
+            && !self.kind.is_managed()
+        {
+            return format!("set {} in {path}", setting.config_lines().join(" and "));
+        }
+        let words = Sentence::from_template(self.row().set_flag, |name| {
+            let texts = match name {
+                "flags" => setting.flags(),
+                "variables" => setting.variables(),
+                "arguments" => setting.arguments(),
+                "entries" => setting.string_entries(),
+                "kind" => vec![self.kind.to_string()],
+                _ => return None,
+            };
+            Some(texts.join(" and ").into())
+        });
+        words.to_string()
     }
 
     /// Returns the next step if NOSPACE ends the program that has etcd built in.
@@ -53,7 +71,7 @@ impl Installation {
         const MANUAL: &str = "https://etcd.io/docs/latest/op-guide/maintenance/#space-quota";
         self.row().embedded_in?;
         let raise =
-            Change::new(format!("to raise the quota, {}", self.flag_advice("quota-backend-bytes", "BYTES")));
+            Change::new(format!("to raise the quota, {}", self.setting_advice(&AdvisedSetting::Quota, None)));
         let manual = harmless!("read how to free space").by(Means::Link(MANUAL));
         Some(raise.then(self.start_advice()).on("each server").then(manual).with_start())
     }

@@ -22,7 +22,7 @@ pub(super) const UNKNOWN: InstallationRow = InstallationRow {
     stop: FixedChange::advice("stop etcd"),
     start: &[FixedStep::advice("start etcd")],
     check_kubelet: None,
-    set_flag: "set --{flag}={value}",
+    set_flag: "set {flags}",
     rejoin: &[Text("For the exact commands, use --installation KIND.")],
     rejoin_variables: Some("Or set these variables, without the flags:"),
     may_start_empty: true,
@@ -44,7 +44,7 @@ pub(super) const PROCESS: InstallationRow = InstallationRow {
     ],
     stop: FixedChange::advice("stop the etcd process"),
     start: &[FixedStep::advice("start etcd with its former command line")],
-    set_flag: "set --{flag}={value} in its command line",
+    set_flag: "set {flags} in its command line",
     rejoin: &[Text("Set the flags in its command line, or in its --config-file if it has one.")],
     ..UNKNOWN
 };
@@ -59,7 +59,7 @@ pub(super) const SYSTEMD: InstallationRow = InstallationRow {
     ],
     stop: FixedChange::shell("stop etcd", "systemctl stop {unit}"),
     start: &[FixedStep::shell("start etcd", "systemctl start {unit}")],
-    set_flag: "set --{flag}={value} in ExecStart or {variable}={value} in the EnvironmentFile (not both)",
+    set_flag: "set {flags} in ExecStart, or {variables} in the EnvironmentFile (not both)",
     rejoin: &[
         Text(
             "The flags belong in ExecStart. Stop etcd with systemctl stop {unit}. When its data is moved, \
@@ -101,7 +101,7 @@ pub(super) const KUBEADM: InstallationRow = InstallationRow {
     stop: FixedChange::shell("stop etcd", "mv /etc/kubernetes/manifests/etcd.yaml /etc/kubernetes/"),
     start: &[FixedStep::shell("start etcd", "mv /etc/kubernetes/etcd.yaml /etc/kubernetes/manifests/")],
     check_kubelet: Some(&[FixedStep::shell("check that the kubelet runs", "systemctl status kubelet")]),
-    set_flag: "set --{flag}={value} in etcd.yaml and in the ConfigMap kubeadm-config",
+    set_flag: "set {flags} in etcd.yaml and in the ConfigMap kubeadm-config",
     rejoin: &[
         Text(
             "Move /etc/kubernetes/manifests/etcd.yaml out of its directory to stop etcd. Set the flags \
@@ -124,7 +124,7 @@ pub(super) const DOCKER: InstallationRow = InstallationRow {
     )],
     stop: FixedChange::shell("stop etcd", "{kind} stop {container}"),
     start: &[FixedStep::shell("start etcd", "{kind} start {container}")],
-    set_flag: "set --{flag}={value} in the command of the container",
+    set_flag: "set {flags} in the command of the container",
     rejoin: &[
         Text("On the host, its data is in {data_dir}/member."),
         Text("Create the container again with these flags. A restart does not change its flags."),
@@ -135,7 +135,7 @@ pub(super) const DOCKER: InstallationRow = InstallationRow {
 /// Replaces the row of Docker or Podman for a container with the labels of Compose.
 pub(super) const COMPOSE: InstallationRow = InstallationRow {
     name: "Compose",
-    set_flag: "set --{flag}={value} in the Compose file",
+    set_flag: "set {flags} in the Compose file",
     rejoin: &[
         Text("On the host, its data is in {data_dir}/member."),
         Text(

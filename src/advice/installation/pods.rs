@@ -27,7 +27,7 @@ pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
     stop: FixedChange::shell("stop etcd", STOP),
     start: &[FixedStep::shell("find out why its pod does not start", "{kubectl} describe pod {pod}")],
 
-    set_flag: "set --{flag}={value} in the StatefulSet",
+    set_flag: "set {flags} in the StatefulSet",
     rejoin: &[
         Text("Keep Kubernetes from restarting the other pods:"),
         Code(ON_DELETE),
@@ -92,7 +92,7 @@ pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
 pub(super) const BITNAMI: InstallationRow = InstallationRow {
     name: "Bitnami's chart",
     repairs: Repairs::Manual(&manuals::BITNAMI),
-    set_flag: "set {variable}={value} in extraEnvVars of the Helm values",
+    set_flag: "set {variables} in extraEnvVars of the Helm values",
     rejoin: &[],
     remove_member: Some(
         "lower replicaCount with helm upgrade. Otherwise its pod deletes its data, and joins again",
@@ -110,7 +110,7 @@ pub(super) const OPERATOR: InstallationRow = InstallationRow {
     may_start_empty: false,
     remove_member: Some("lower the size in the resource of the operator"),
     stop: FixedChange::advice("stop it through the resource of the operator"),
-    set_flag: "set {flag} to {value} in the resource of the operator",
+    set_flag: "set {arguments} in the resource of the operator",
     rejoin: &[],
     renew_certificates: FixedChange::advice(
         "renew the certificate in the Secret that the resource of the operator names",

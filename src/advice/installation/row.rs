@@ -33,7 +33,8 @@ pub struct InstallationRow {
     pub start: Steps,
     /// Replaces `start` for a static pod whose manifest is in place.
     pub check_kubelet: Option<Steps>,
-    /// Sets etcd's flag `{flag}`, whose variable is `{variable}`, to `{value}`.
+    /// Changes settings of etcd. It names them as `{flags}`, `{variables}`, `{arguments}` or `{entries}`: see
+    /// [`AdvisedSetting`](crate::advice::setting::AdvisedSetting).
     pub set_flag: &'static str,
     /// Starts a member without data, after its old entry was removed. It follows the list of flags.
     /// Empty with [`Repairs::Manual`].

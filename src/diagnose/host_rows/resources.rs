@@ -4,6 +4,7 @@ use super::row::{HostRow, Topic};
 use crate::diagnose::finding::Finding;
 use crate::diagnose::readings::Reading;
 use crate::diagnose::readings::resources::MemberResources;
+use crate::model::cluster::upgrade::minor_of;
 use crate::model::host::{DataDisk, HostTotals, HostValue, MemberHost, StorageFlags, cores, is_zero};
 use crate::model::log::entry::SlowRequests;
 use crate::model::units::percent;
@@ -104,7 +105,7 @@ fn describe_memory(host: &MemberHost, totals: &HostTotals) -> Vec<String> {
 pub(super) fn describe_storage_flags(evidence: &ClusterEvidence, m: &MemberView) -> Option<HostRow> {
     let host = evidence.known_host(m)?;
     let text = describe(&host.flags, |flags| {
-        format!("quota {}; auto-compaction {}", describe_quota(flags), describe_compaction(flags))
+        format!("quota {}; auto-compaction {}", describe_quota(flags), describe_compaction(flags, m))
     });
     let details = vec![format!("API server: {}", describe(&host.api_server_interval, describe_interval))];
     Some(HostRow { details, ..HostRow::new(Topic::Flags, text) })
@@ -120,10 +121,13 @@ fn describe_quota(flags: &StorageFlags) -> String {
     }
 }
 
-fn describe_compaction(flags: &StorageFlags) -> String {
+fn describe_compaction(flags: &StorageFlags, m: &MemberView) -> String {
     let Some(kept) = flags.compaction_retention.as_ref().filter(|kept| !is_zero(kept)) else {
         return "off".into();
     };
+    if flags.lacks_compaction_mode(minor_of(m)) {
+        return "off: the config file lacks auto-compaction-mode".into();
+    }
     if flags.compaction_mode.as_ref().is_some_and(|mode| mode.raw() == "revision") {
         format!("keeps {kept} revisions")
     } else {

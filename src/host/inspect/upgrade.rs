@@ -7,7 +7,7 @@ use crate::host::process::procfs::{HostProcess, OpenFile};
 use crate::host::process::trust::HostTrust;
 use crate::host::settings::reader::{EtcdSettings, parse_flags};
 use crate::model::host::HostValue;
-use crate::model::version::flags::{FlagInUse, LocalMember, unsupported_flags};
+use crate::model::version::flags::{ConfigKey, FlagInUse, LocalMember, config_key, unsupported_flags};
 use crate::model::version::{MinorVersion, V3_6, V3_7};
 use crate::snapshot::has_v2_entries_to_replay;
 
@@ -48,9 +48,8 @@ fn flags_in_use(process: &HostProcess, from: MinorVersion, to: MinorVersion) -> 
 
 fn setting_value<'a>(settings: &'a EtcdSettings, flag: &str) -> Option<&'a str> {
     let value = settings.get(flag);
-    // This flag has another name in a config file.
-    if value.is_none() && flag == "experimental-snapshot-catchup-entries" {
-        return settings.get("experimental-snapshot-catch-up-entries");
+    if let (None, ConfigKey::Other(key)) = (value, config_key(flag)) {
+        return settings.get(key);
     }
     value
 }

@@ -148,5 +148,6 @@ fn storage_flags(process: &HostProcess) -> HostValue<StorageFlags> {
         quota: settings.get("quota-backend-bytes").map(short),
         compaction_mode: settings.get("auto-compaction-mode").map(short),
         compaction_retention: settings.get("auto-compaction-retention").map(short),
+        is_from_config_file: settings.has_config_file(),
     })
 }

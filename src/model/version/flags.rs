@@ -100,6 +100,21 @@ pub struct UnsupportedFlag {
     /// The old version accepts the replacement too, so the user can make the change before the new version is
     /// installed.
     pub replacement: Option<String>,
+    pub config_key: ConfigKey,
+}
+
+/// The key that a replacement has in a config file of the new version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConfigKey {
+    /// The name of the flag.
+    Same,
+    Other(&'static str),
+    InSection {
+        section: &'static str,
+        key: &'static str,
+    },
+    /// It works only as a flag or a variable.
+    Missing,
 }
 
 impl UnsupportedFlag {
@@ -110,7 +125,7 @@ impl UnsupportedFlag {
     }
 
     fn replaced(name: String, replacement: String) -> Self {
-        Self { name, value: None, replacement: Some(replacement) }
+        Self { name, value: None, replacement: Some(replacement), config_key: ConfigKey::Same }
     }
 }
 
@@ -151,13 +166,29 @@ fn of_table(table: FlagTable) -> impl Iterator<Item = UnsupportedFlag> {
     table.iter().map(|&(flag, replacement)| {
         let (name, value) = flag.split_once('=').map_or((flag, None), |(name, value)| (name, Some(value)));
         let replacement = (!replacement.is_empty()).then(|| replacement.into());
-        UnsupportedFlag { name: name.into(), value, replacement }
+        UnsupportedFlag { name: name.into(), value, replacement, config_key: ConfigKey::Same }
     })
 }
 
 /// Returns the flags of [`RENAMED`] with the prefix `old`, which get the prefix `new`.
 fn renamed(old: &str, new: &str) -> impl Iterator<Item = UnsupportedFlag> {
-    RENAMED
-        .iter()
-        .map(move |name| UnsupportedFlag::replaced(format!("{old}{name}"), format!("--{new}{name}")))
+    RENAMED.iter().map(move |name| {
+        let flag = format!("{new}{name}");
+        UnsupportedFlag {
+            config_key: config_key(&flag),
+            ..UnsupportedFlag::replaced(format!("{old}{name}"), format!("--{flag}"))
+        }
+    })
+}
+
+/// Returns the key of a flag of [`RENAMED`] in a config file.
+pub fn config_key(flag: &str) -> ConfigKey {
+    match flag {
+        "experimental-snapshot-catchup-entries" => ConfigKey::Other("experimental-snapshot-catch-up-entries"),
+        "experimental-peer-skip-client-san-verification" => ConfigKey::Missing,
+        "peer-skip-client-san-verification" => {
+            ConfigKey::InSection { section: "peer-transport-security", key: "skip-client-san-verification" }
+        }
+        _ => ConfigKey::Same,
+    }
 }

@@ -5,6 +5,7 @@ use itertools::Itertools;
 use super::tls;
 use crate::advice::change::Change;
 use crate::advice::network::listener_advice;
+use crate::advice::setting::AdvisedSetting;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::rules::rule::FindingCollector;
 use crate::model::Severity;
@@ -18,8 +19,10 @@ pub fn cannot_connect(input: &Evidence<'_>, found: &mut FindingCollector) {
     let (line, next) = match problem {
         ApiServerProblem::NoListener => (
             format!("the API server uses {url}, where etcd does not listen"),
-            etcd.installation.flag_advice("listen-client-urls", &format!("{served},{url}"))
-                + ", or correct --etcd-servers",
+            etcd.installation.setting_advice(
+                &AdvisedSetting::ClientListeners(format!("{served},{url}")),
+                input.view.config_file(),
+            ) + ", or correct --etcd-servers",
         ),
         ApiServerProblem::OtherScheme => (
             format!("the API server uses {url}, but etcd has another scheme"),

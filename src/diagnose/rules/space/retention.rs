@@ -6,8 +6,10 @@
 //! Example: a retention of 1 h has filled the whole quota. The suggestion is `15m`.
 
 use crate::advice::next_step::Action;
+use crate::advice::setting::AdvisedSetting;
 use crate::diagnose::evidence::Evidence;
-use crate::model::host::{Retention, StorageFlags, is_zero};
+use crate::model::cluster::upgrade::minor_of;
+use crate::model::host::{Retention, is_zero};
 use crate::model::keys::revisions::revisions_to_keep;
 use crate::model::units::{age, thousands, time_between};
 
@@ -39,8 +41,11 @@ pub fn configured(input: &Evidence<'_>) -> Option<Retention> {
     if has_api_server(input) {
         return None;
     }
-    let hosts = input.view.members.iter().filter_map(|m| input.view.known_host(m));
-    hosts.filter_map(|host| host.flags.as_ref().ok()).find_map(StorageFlags::retention)
+    input
+        .view
+        .members
+        .iter()
+        .find_map(|m| input.view.known_host(m)?.flags.as_ref().ok()?.retention(minor_of(m)))
 }
 
 /// Returns the share of the quota that is in use, if most revisions in the db are old ones.
@@ -54,9 +59,9 @@ pub fn share_of_old_revisions(input: &Evidence<'_>) -> Option<f64> {
     shares.max_by(f64::total_cmp)
 }
 
-/// Returns a shorter value for the flag. `None` if the writes between two compactions are too much already.
+/// Returns a shorter retention. `None` if the writes between two compactions are too much already.
 #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
-fn suggest(input: &Evidence<'_>, retention: Retention, kept: u64, share: f64) -> Option<String> {
+fn suggest(input: &Evidence<'_>, retention: Retention, kept: u64, share: f64) -> Option<AdvisedSetting> {
     let part_to_keep = (GOOD_SHARE / share).min(1.0);
     match retention {
         Retention::Revisions(count) => {
@@ -64,7 +69,7 @@ fn suggest(input: &Evidence<'_>, retention: Retention, kept: u64, share: f64) ->
                 return None;
             }
             let fitting_count = (kept as f64 * part_to_keep) as u64;
-            Some(10_u64.pow(fitting_count.checked_ilog10()?).to_string())
+            Some(AdvisedSetting::RetentionCount(10_u64.pow(fitting_count.checked_ilog10()?)))
         }
         Retention::Period(time) => {
             let started_at = input.fresh_metrics().filter_map(|sample| sample.started_at).min();
@@ -76,7 +81,7 @@ fn suggest(input: &Evidence<'_>, retention: Retention, kept: u64, share: f64) ->
             if minutes * 60 >= time.as_secs() {
                 return None;
             }
-            Some(format!("{minutes}m"))
+            Some(AdvisedSetting::RetentionPeriod(format!("{minutes}m")))
         }
     }
 }
@@ -90,13 +95,8 @@ pub fn find(input: &Evidence<'_>) -> Option<LongRetention> {
         Retention::Period(time) => format!("auto-compaction keeps {}", age(time)),
         Retention::Revisions(count) => format!("auto-compaction keeps {} revisions", thousands(count)),
     };
-    let set = advise(input, &suggest(input, retention, kept, share)?);
+    let set = input.view.setting_advice(&suggest(input, retention, kept, share)?);
     Some(LongRetention { cause, remedy: format!("{set} on each member") })
-}
-
-/// Returns the words that tell the user to set the retention.
-pub fn advise(input: &Evidence<'_>, value: &str) -> String {
-    input.view.installation().flag_advice("auto-compaction-retention", value)
 }
 
 /// Returns the share in use from which the db counts as full.

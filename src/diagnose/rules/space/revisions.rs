@@ -17,11 +17,13 @@ use std::time::Duration;
 use super::{live_keys, retention};
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::NextStep;
+use crate::advice::setting::AdvisedSetting;
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::{Pane, RuleId, SizeThreshold};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::diagnose::signals::names;
+use crate::model::cluster::upgrade::minor_of;
 use crate::model::host::{Retention, is_zero};
 use crate::model::units::{age, time_between};
 use crate::model::{Part, Revision, Severity, sentence};
@@ -32,7 +34,8 @@ pub const RULES: &[Rule] = &[Rule {
     meaning: "etcd keeps every version of a key until a compaction removes it. The db grows with every \
         write, and a start takes longer. On Kubernetes the API server compacts: if it stopped, read its \
         log (it cannot compact under a NOSPACE alarm). Otherwise etcd compacts with \
-        --auto-compaction-retention. After a start, the first compaction comes after the retention time.",
+        --auto-compaction-mode and --auto-compaction-retention. After a start, the first compaction comes \
+        after the retention time.",
     past: Past::Sentence("old revisions were not compacted"),
     pane: Pane::Sizes(SizeThreshold::None),
     find: old_revisions,
@@ -113,10 +116,10 @@ fn is_as_configured(input: &Evidence<'_>, kept: u64, uncompacted_for: Duration) 
 }
 
 fn advise_on_compactions(input: &Evidence<'_>) -> NextStep {
-    let set_period = Change::new(retention::advise(input, "1h"));
+    let set_period = Change::new(advise_hourly_compaction(input));
     match retention::configured(input) {
         Some(Retention::Revisions(_)) => {
-            let set_count = retention::advise(input, "10000");
+            let set_count = input.view.setting_advice(&AdvisedSetting::RetentionCount(10_000));
             Change::new(format!("{set_count} everywhere: its mode counts revisions")).measured()
         }
         Some(Retention::Period(_)) => {
@@ -128,6 +131,10 @@ fn advise_on_compactions(input: &Evidence<'_>) -> NextStep {
         }
         None => set_period.only_if("unless a client should compact"),
     }
+}
+
+fn advise_hourly_compaction(input: &Evidence<'_>) -> String {
+    input.view.setting_advice(&AdvisedSetting::RetentionPeriod("1h".into()))
 }
 
 /// How long a cluster with automatic compactions may be without one.
@@ -182,11 +189,11 @@ fn compaction_off(input: &Evidence<'_>, found: &mut FindingCollector) {
     for m in &input.view.members {
         if let Some(host) = input.view.known_host(m)
             && host.api_server_interval.as_ref().is_ok_and(is_zero)
-            && host.flags.as_ref().is_ok_and(|flags| !flags.has_auto_compaction())
+            && host.flags.as_ref().is_ok_and(|flags| !flags.has_auto_compaction(minor_of(m)))
         {
             let line = sentence!("neither {} nor the API server on its host compacts", m);
             let next = Change::new("remove --etcd-compaction-interval=0 from the API server")
-                .then(Change::new(format!("or {}", retention::advise(input, "1h"))))
+                .then(Change::new(format!("or {}", advise_hourly_compaction(input))))
                 .only_if("if no other API server compacts");
             found.add(Severity::Note, m.id, line, next).key.subject = Some("settings".into());
         }
