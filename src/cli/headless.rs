@@ -7,6 +7,7 @@ pub mod member_names;
 pub mod metrics;
 mod old_snapshots;
 mod other_job;
+pub mod plan_layout;
 mod plan_text;
 pub mod prepare;
 mod progress;

@@ -24,12 +24,14 @@ pub(super) use advice::{
 pub use advice::{advise, advise_on_two_clusters, alternatives};
 pub use choice::{Repair, RepairChoice, choose_repair};
 pub(super) use cluster_relation::{old_members, started_members};
-pub(super) use copies::diagnose_on;
-pub use copies::{copy_first, list_copies, needs_private_copy};
+pub use copies::{copy_first, diagnose_on, list_copies, needs_private_copy};
 pub use different_data::{advise_on_different_data, advise_on_learner, save_member};
 pub use members::{advise_on_empty_member, list_members};
 pub(super) use members::{advise_on_moved_member, advise_on_uncompared_member, advise_remote_restore};
-pub use request::{ClusterRequest, Objection, ObjectionKind, check_new_cluster};
+pub use request::{
+    ClusterRequest, Objection, ObjectionKind, TO_ROLL_BACK, advise_stop, check_new_cluster,
+    check_separate_copy, left_out_names,
+};
 pub(super) use split::{
     advise_on_emptied_member, advise_on_lone_member, advise_on_old_members, advise_on_unknown_cluster,
 };

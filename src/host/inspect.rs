@@ -9,6 +9,7 @@ pub(super) mod exit_error;
 pub(super) mod file_access;
 pub(super) mod file_times;
 pub(super) mod member;
+pub(super) mod other_directory;
 mod places;
 mod retest;
 mod selection;

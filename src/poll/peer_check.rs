@@ -188,7 +188,7 @@ impl PeerCheckOptions {
 
     /// Asks the voters that have refused `Status`, which can need a password. `/health` needs none, and
     /// succeeds only with a leader and without an alarm.
-    pub(super) async fn ask_for_health(&self, evidence: &mut RepairEvidence) {
+    pub(crate) async fn ask_for_health(&self, evidence: &mut RepairEvidence) {
         // etcd counts and logs each failed check.
         if !evidence.has_running_majority() {
             return;

@@ -11,7 +11,7 @@ use super::bbolt::lookup::entries_from_end;
 use super::contents::inspect::SnapshotContents;
 use super::directory::metadata::SnapshotMetadata;
 use crate::model::installation::InstallationKind;
-use crate::model::{Alarm, AlarmKind, ClusterId, ConnectionFlags, MemberId};
+use crate::model::{Alarm, AlarmKind, ClusterId, MemberId};
 
 /// Each member can raise two alarms.
 const MAX_ALARMS: usize = 1_000;
@@ -110,7 +110,7 @@ impl RestoredState {
         Self { alarms: entries.flatten().filter_map(|(key, _)| read_alarm(&key)).collect() }
     }
 
-    fn has_alarm(&self, kind: AlarmKind) -> bool {
+    pub fn has_alarm(&self, kind: AlarmKind) -> bool {
         self.alarms.iter().any(|alarm| alarm.kind == kind)
     }
 
@@ -135,22 +135,6 @@ impl RestoredState {
             );
         }
         lines
-    }
-
-    /// Returns texts with their commands, for one host of the restored cluster.
-    pub fn steps(&self, flags: &ConnectionFlags) -> Vec<(&'static str, String)> {
-        let mut steps = Vec::new();
-        // Up to etcd 3.5, disarming one alarm allows writes, whatever else is raised.
-        if self.has_alarm(AlarmKind::Corrupt) {
-            let text =
-                "Disarm the CORRUPT alarm that came back with the data. All members now have the same data:";
-            steps.push((text, flags.etcdtop("alarms disarm")));
-        }
-        if self.has_alarm(AlarmKind::NoSpace) {
-            let text = "Free space, and disarm the NOSPACE alarm that came back with the data:";
-            steps.push((text, flags.etcdtop("recover nospace")));
-        }
-        steps
     }
 }
 

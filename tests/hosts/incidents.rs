@@ -12,6 +12,7 @@ mod own_flags;
 mod past_errors;
 mod random_recoveries;
 mod recovery;
+mod refused_restores;
 mod settings;
 mod signals;
 pub mod slow_cluster;

@@ -1,6 +1,7 @@
 //! The words of next steps that depend on the installation.
 
 use std::fmt::Display;
+use std::path::Path;
 
 use super::manuals::{Manual, Procedure};
 use super::row::Repairs;
@@ -9,6 +10,7 @@ use crate::advice::next_step::{Means, NextStep};
 use crate::advice::setting::AdvisedSetting;
 use crate::model::host::local_etcd::CertificateFile;
 use crate::model::installation::{Installation, InstallationKind};
+use crate::model::text::quoted_path;
 use crate::model::{Sentence, UntrustedText};
 
 impl Installation {
@@ -63,6 +65,19 @@ impl Installation {
             Some(texts.join(" and ").into())
         });
         words.to_string()
+    }
+
+    /// Returns the words of a step that makes etcd use the data directory `path`.
+    pub fn data_dir_advice(&self, path: &Path) -> String {
+        match self.kind {
+            InstallationKind::Kubeadm => {
+                format!("set the hostPath for its --data-dir to {}", quoted_path(path))
+            }
+            InstallationKind::Docker | InstallationKind::Podman => {
+                format!("create the container again, with {} as the volume for its data", quoted_path(path))
+            }
+            _ => format!("set its --data-dir to {}", quoted_path(path)),
+        }
     }
 
     /// Returns the next step if NOSPACE ends the program that has etcd built in.

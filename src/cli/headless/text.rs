@@ -29,8 +29,13 @@ pub fn add_rows(report: &mut TextReport, mut label: &str, texts: impl IntoIterat
     }
 }
 
-/// Adds the number of passed checks, or each of them, and then the warnings.
 pub fn add_checks(report: &mut TextReport, checks: &[PreflightCheck], is_explained: bool) {
+    add_passed_checks(report, checks, is_explained);
+    add_warnings(report, checks);
+}
+
+/// Adds the number of passed checks, or each of them.
+pub(super) fn add_passed_checks(report: &mut TextReport, checks: &[PreflightCheck], is_explained: bool) {
     let passed: Vec<_> = checks.iter().filter(|check| check.result == CheckResult::Pass).collect();
     if is_explained {
         for check in passed {
@@ -39,7 +44,6 @@ pub fn add_checks(report: &mut TextReport, checks: &[PreflightCheck], is_explain
     } else if !passed.is_empty() {
         report.row(Tone::Good, "ok", quantity(passed.len() as u64, "check"));
     }
-    add_warnings(report, checks);
 }
 
 pub fn add_warnings(report: &mut TextReport, checks: &[PreflightCheck]) {

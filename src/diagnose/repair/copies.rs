@@ -116,7 +116,7 @@ fn silent_state(evidence: &RepairEvidence, peer: &Peer) -> &'static str {
     if peer.state == PeerState::Stopped { "refused: not checked" } else { "no response: not checked" }
 }
 
-fn stopped_container<'a>(evidence: &'a RepairEvidence, peer: &Peer) -> Option<&'a LocalContainer> {
+pub(super) fn stopped_container<'a>(evidence: &'a RepairEvidence, peer: &Peer) -> Option<&'a LocalContainer> {
     evidence.containers.iter().find(|c| !c.is_running && peer.record.has_peer_url(&c.peer_urls))
 }
 

@@ -19,29 +19,36 @@
 //! |---|---|---|
 //! | 3 | Recovery: the WAL has committed entries that the db lacks. | warns |
 //! | 4 | Recovery: a file or a running peer of the same cluster has a higher revision. | **blocks** |
-//! | 5 | Not 4, but another copy is newer, or may be. | warns |
+//! | 5 | Neither 4 nor 8, but another copy is newer, or may be. | warns |
 //! | 6 | A left-out peer runs, and is not apart. | **blocks** |
 //! | 7 | A peer that is apart runs. | warns |
-//! | 8 | Peers that the restore includes still have a quorum in the old cluster. | warns |
-//! | 9 | A left-out member is unreachable, so it may accept writes. | warns |
+//! | 8 | Restore: the old cluster has a quorum. | warns; the plan may refuse |
+//! | 9 | Not 8, but a member that this host cannot see may accept writes. | warns |
 //! | 10 | A left-out member does not respond, or only the file lists it. | warns |
 //!
+//! A step that stops members comes after a look from each host that this host cannot see.
+//! A restore into a directory that etcd does not use is never blocked: see [`check_separate_copy`].
+//!
 //! Example: this host has m1 at revision 900, and a snapshot of revision 950. m2 and m3 are stopped.
-//! `recover quorum` is blocked (4). A restore of that snapshot as a cluster of m1 gets a warning (10).
+//! `recover quorum` is blocked (4). A restore of that snapshot as a cluster of m1 gets warnings (9, 10).
 //! When m2 runs again, both are blocked (1).
 
 use itertools::Itertools;
 
 use super::advice::{advise, advise_new_cluster, stop_silent_members};
-use super::choice::{Repair, RepairSource, choose_repair};
+use super::choice::{Repair, RepairChoice, RepairSource, choose_repair};
 use super::cluster_relation::{ClusterRelation, RunningPeer, has_joined, running_peers, started_members};
-use super::copies::{describe_newer, diagnose_on, labels};
+use super::copies::{describe_newer, diagnose_on, labels, stopped_container};
+use super::members::stop_etcd_step;
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::NextStep;
 use crate::model::host::repair::{OwnData, OwnRole, Peer, PeerState, RepairEvidence};
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::quoted_path;
 use crate::model::{Revision, Sentence, UntrustedText, sentence};
+
+/// The condition of each step that leads to the restore of a cluster that works.
+pub const TO_ROLL_BACK: &str = "if you want to take the whole cluster back";
 
 /// A restore or a `recover quorum` on this host.
 #[derive(Clone, Copy, Debug)]
@@ -73,7 +80,15 @@ pub enum ObjectionKind {
     Warning,
     /// A warning that another cluster accepts writes. A run stops if it appears after the confirmation.
     QuorumWarning,
+    /// A `QuorumWarning` about the cluster that a restore replaces.
+    /// Its steps repair single members, and are empty if all of them work.
+    ClusterWorks {
+        /// Whether the member of this host needs new data, which that cluster can give it.
+        is_member_broken: bool,
+    },
     Block,
+    /// Blocks until other members are stopped.
+    PeersRun,
     /// Blocks because this member can return to its cluster with its data.
     /// A run that has stopped anything must start it again.
     ClusterIsBack,
@@ -82,7 +97,12 @@ pub enum ObjectionKind {
 impl ObjectionKind {
     /// Returns false for the warnings, which the user can confirm.
     pub const fn is_blocking(self) -> bool {
-        matches!(self, Self::Block | Self::ClusterIsBack)
+        matches!(self, Self::Block | Self::PeersRun | Self::ClusterIsBack)
+    }
+
+    /// Returns whether it warns of a cluster that accepts writes.
+    pub const fn is_quorum_warning(self) -> bool {
+        matches!(self, Self::QuorumWarning | Self::ClusterWorks { .. })
     }
 }
 
@@ -124,14 +144,11 @@ impl ClusterRequest<'_> {
     }
 }
 
-/// The running peers, by their relation to a request.
+/// The running peers that a request leaves out.
 #[derive(Default)]
 struct PeerGroups<'a> {
-    /// Members of the new cluster.
-    included: Vec<RunningPeer<'a>>,
-    /// Left out, in a cluster that does not list this host. A restore cannot split that cluster.
+    /// In a cluster that does not list this host. A restore cannot split that cluster.
     apart: Vec<RunningPeer<'a>>,
-    /// Left out, and not apart.
     conflicting: Vec<RunningPeer<'a>>,
 }
 
@@ -141,8 +158,9 @@ impl<'a> PeerGroups<'a> {
         for p in running_peers(evidence) {
             let omits_this_host = !p.etcd.members.is_empty() && p.own_entry.is_none();
             if request.includes(p.peer) {
-                groups.included.push(p);
-            } else if !request.is_recovery && !p.is_in_same_cluster() && omits_this_host {
+                continue;
+            }
+            if !request.is_recovery && !p.is_in_same_cluster() && omits_this_host {
                 groups.apart.push(p);
             } else {
                 groups.conflicting.push(p);
@@ -178,16 +196,71 @@ pub fn check_new_cluster(evidence: &RepairEvidence, request: &ClusterRequest<'_>
     }
     let mut objections = Vec::new();
     objections.extend(check_wal(evidence, request));
-    match check_recovery_source(evidence, request) {
-        Some(block) => objections.push(block),
-        None => objections.extend(check_newer_copies(evidence, request)),
+    let working = check_working_cluster(evidence, request);
+    if let Some(block) = check_recovery_source(evidence, request) {
+        objections.push(block);
+    } else if working.is_none() {
+        objections.extend(check_newer_copies(evidence, request));
     }
     objections.extend(check_conflicting_peers(evidence, &peers.conflicting));
     objections.extend(check_peers_apart(&peers.apart));
-    objections.extend(check_included_peers(&peers.included));
-    objections.extend(check_unreachable_members(evidence, request));
+    match working {
+        Some(warning) => objections.push(warning),
+        None => objections.extend(check_unseen_members(evidence, request)),
+    }
     objections.extend(check_absent_members(evidence, request));
     objections
+}
+
+/// Returns the warnings for a restore into a directory that the member of this host does not use.
+/// That may be a copy for inspection, so nothing blocks it.
+pub fn check_separate_copy(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Vec<Objection> {
+    if let Some(quorum) = OldQuorum::find(evidence) {
+        let reason =
+            sentence!("{}. If you use this copy, you lose the writes that it lacks", quorum.describe());
+        return vec![quorum.to_objection(evidence, request, reason)];
+    }
+    let mut objections = check_new_cluster(evidence, request);
+    for objection in objections.iter_mut().filter(|objection| objection.kind.is_blocking()) {
+        objection.kind = ObjectionKind::Warning;
+        objection.next = NextStep::default();
+    }
+    objections
+}
+
+/// Returns the steps that stop the old cluster for the request. `with_this_host` is false if the restore
+/// stops the member of this host itself.
+pub fn advise_stop(
+    evidence: &RepairEvidence,
+    request: &ClusterRequest<'_>,
+    with_this_host: bool,
+) -> NextStep {
+    // Only a running member keeps those without data from starting an empty cluster.
+    let mut stop = stop_silent_members(evidence);
+    if with_this_host {
+        let hosts = if request.members.len() > 1 { "every host" } else { "this host" };
+        stop = stop.then(stop_etcd_step(&evidence.own.setup.installation).on(hosts));
+    }
+    if OldQuorum::find(evidence).is_some() {
+        return stop.measured();
+    }
+    after_look(labels(unseen_members(evidence)), stop)
+}
+
+/// Returns the names of the members that the new cluster does not have.
+pub fn left_out_names(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Sentence {
+    labels(left_out_members(evidence, request))
+}
+
+/// The members on `hosts` may have a quorum that this host cannot see.
+fn after_look(hosts: Sentence, stop: Change) -> NextStep {
+    if hosts.is_empty() {
+        return stop.measured();
+    }
+    let reconnect = Change::new("repair the network or the firewall of this host instead");
+    diagnose_on(hosts, "look for a quorum")
+        .then(reconnect.only_if("if there is a quorum"))
+        .then(stop.continue_only_if("there is no quorum, or those hosts are gone"))
 }
 
 /// Rule 1.
@@ -203,15 +276,17 @@ fn check_better_repair(
         choice.repair = Repair::Mount(path.clone());
     }
     let reason = describe_better_repair(evidence, request, &choice.repair, peers)?;
-    let next = match choice.repair {
-        Repair::ChooseData { .. } => harmless!("choose the data to keep").by_etcdtop("diagnose"),
+    let mut next = match choice.repair {
         Repair::Start if peers.has_unproven_quorum() => {
             diagnose_on(peers.conflicting_quorum(), "find the cause")
                 .then(Change::new("restart it").only_if("if etcd is hung there"))
                 .then(Change::new("stop it").only_if("if its data is lost"))
         }
-        _ => advise(evidence, &choice),
+        _ => advise_instead(evidence, &choice),
     };
+    if !request.is_recovery && evidence.missing_disk.is_none() && !peers.conflicting_quorum().is_empty() {
+        next = next.then(harmless!("name all members in --initial-cluster").only_if(TO_ROLL_BACK));
+    }
     let needs_no_new_data = matches!(
         choice.repair,
         Repair::Nothing | Repair::Start | Repair::Reconnect(_) | Repair::DiagnoseOthers(_)
@@ -400,15 +475,15 @@ fn check_conflicting_peers(evidence: &RepairEvidence, peers: &[RunningPeer<'_>])
         return None;
     }
     // A peer that does not report its leader can have a quorum with a host that is cut off from this one.
-    let may_have_quorum = peers.iter().any(|p| p.etcd.has_leader.is_none());
+    let undecided = peers.iter().filter(|p| p.etcd.has_leader.is_none()).map(|p| p.peer);
+    let hosts = labels(undecided.chain(unseen_members(evidence)).sorted_by_key(|peer| peer.label()));
     let names = sorted_names(peers);
     let stop = stop_silent_members(evidence).then(Change::new("stop it").on(&names));
-    let next = if may_have_quorum {
-        diagnose_on(&names, "look for a quorum").then(stop.continue_only_if("it finds no quorum"))
-    } else {
-        stop.measured()
-    };
-    Some(Objection::block(sentence!("etcd still runs on {}, outside the new cluster", &names), next))
+    Some(Objection {
+        kind: ObjectionKind::PeersRun,
+        reason: sentence!("etcd still runs on {}, outside the new cluster", &names),
+        next: after_look(hosts, stop),
+    })
 }
 
 /// Rule 7.
@@ -422,16 +497,87 @@ fn check_peers_apart(peers: &[RunningPeer<'_>]) -> Option<Objection> {
 }
 
 /// Rule 8.
-fn check_included_peers(peers: &[RunningPeer<'_>]) -> Option<Objection> {
-    let names = sorted_names(peers.iter().filter(|p| p.has_quorum && is_in_old_cluster(p)));
-    if names.is_empty() {
+fn check_working_cluster(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
+    if request.is_recovery {
         return None;
     }
-    let reason = sentence!("the cluster has a quorum on {}, and its later writes will be lost", &names);
-    Some(Objection::warn_of_quorum(
-        reason,
-        Change::new("replace it instead").only_if("if only this member is broken"),
-    ))
+    let quorum = OldQuorum::find(evidence)?;
+    let loss = if quorum.is_behind(request) {
+        "that the snapshot lacks".into()
+    } else {
+        format!("after revision {}", format_revision(request.revision))
+    };
+    let reason = sentence!("{}. A restore loses all writes {loss}", quorum.describe());
+    Some(quorum.to_objection(evidence, request, reason))
+}
+
+/// The members that have a quorum in the cluster of this host.
+struct OldQuorum {
+    names: Sentence,
+    revision: Option<Revision>,
+    /// False if enough voters run, but none says whether it has a leader.
+    is_proven: bool,
+}
+
+impl OldQuorum {
+    fn find(evidence: &RepairEvidence) -> Option<Self> {
+        let own = &evidence.own;
+        let mut peers = running_peers(evidence);
+        peers.retain(|p| p.has_quorum && is_in_old_cluster(p));
+        let mut names = peers.iter().map(|p| p.peer.label()).collect_vec();
+        let mut revision = peers.iter().filter_map(|p| p.etcd.revision).max();
+        let mut is_proven = peers.iter().any(|p| p.etcd.has_leader == Some(true));
+        if own.has_quorum && !evidence.has_lost_data() {
+            names.push(own.label());
+            revision = revision.max(own.data.revision());
+            is_proven = true;
+        }
+        if names.is_empty() {
+            return None;
+        }
+        Some(Self { names: Sentence::from_names(names.into_iter().sorted()), revision, is_proven })
+    }
+
+    fn describe(&self) -> Sentence {
+        if !self.is_proven {
+            return sentence!("the cluster may work: etcd runs on {}", &self.names);
+        }
+        let at = self.revision.map(|revision| format!(", at revision {}", format_revision(revision)));
+        sentence!("the cluster works: it has a quorum on {}{}", &self.names, at.unwrap_or_default())
+    }
+
+    /// A cluster with a lower revision than the snapshot may have lost its data.
+    fn is_behind(&self, request: &ClusterRequest<'_>) -> bool {
+        self.revision.is_some_and(|revision| revision < request.revision)
+    }
+
+    fn to_objection(
+        &self,
+        evidence: &RepairEvidence,
+        request: &ClusterRequest<'_>,
+        reason: Sentence,
+    ) -> Objection {
+        let is_member_broken = !evidence.can_start_with_own_data() && !self.is_behind(request);
+        let silent = labels(started_members(evidence).filter(|peer| peer.running().is_none()));
+        let next = if is_member_broken {
+            advise_instead(evidence, &choose_repair(evidence))
+        } else if !silent.is_empty() {
+            diagnose_on(silent, "find the cause, and repair only that member")
+        } else if !evidence.own.is_running {
+            harmless!("find the repair of this member").by_etcdtop("diagnose")
+        } else {
+            NextStep::default()
+        };
+        Objection { kind: ObjectionKind::ClusterWorks { is_member_broken }, reason, next }
+    }
+}
+
+/// Returns the steps of a repair, for a refusal. Only `diagnose` shows the alternatives of a choice.
+fn advise_instead(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
+    if matches!(choice.repair, Repair::ChooseData { .. }) {
+        return harmless!("choose the data to keep").by_etcdtop("diagnose");
+    }
+    advise(evidence, choice)
 }
 
 fn is_in_old_cluster(p: &RunningPeer<'_>) -> bool {
@@ -444,9 +590,13 @@ fn is_in_old_cluster(p: &RunningPeer<'_>) -> bool {
 }
 
 /// Rule 9.
-fn check_unreachable_members(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
+fn check_unseen_members(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
     let left_out = left_out_members(evidence, request);
-    let names = labels(left_out.into_iter().filter(|peer| peer.state == PeerState::Unreachable));
+    // Before a restore of all members, the user stops each of them, and its host then refuses connections.
+    let is_stopped_for_restore = |peer: &Peer| {
+        peer.state == PeerState::Stopped && !evidence.own.is_running && !left_out.contains(&peer)
+    };
+    let names = labels(unseen_members(evidence).filter(|peer| !is_stopped_for_restore(peer)));
     if names.is_empty() {
         return None;
     }
@@ -456,7 +606,14 @@ fn check_unreachable_members(evidence: &RepairEvidence, request: &ClusterRequest
     ))
 }
 
-/// Rule 10. A firewall can refuse connections to a member that runs.
+/// Returns the members that do not respond, and may run. A firewall can refuse connections too, so only the
+/// container engine proves a stop.
+fn unseen_members(evidence: &RepairEvidence) -> impl Iterator<Item = &Peer> {
+    started_members(evidence)
+        .filter(|peer| peer.running().is_none() && stopped_container(evidence, peer).is_none())
+}
+
+/// Rule 10.
 fn check_absent_members(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
     let left_out = left_out_members(evidence, request);
     let down = left_out.into_iter().filter(|peer| peer.running().is_none()).map(Peer::label);

@@ -493,7 +493,8 @@ fn old_address_that_leads_to_this_host_or_to_another_program_is_no_member() {
     for (id, state) in [(5, own_reply), (0, PeerState::Running(RunningEtcd::default()))] {
         evidence.peers[0].record.id = MemberId(id);
         evidence.peers[0].state = state;
-        assert_eq!(objections(&evidence, 0, false, 25), []);
+        let found = objections(&evidence, 0, false, 25);
+        assert_eq!(found.iter().map(|objection| objection.reason.member_names()).collect_vec(), [["m1"]]);
     }
 }
 

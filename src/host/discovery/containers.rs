@@ -205,7 +205,7 @@ pub fn container_data(host: &HostFiles) -> Vec<(String, PathBuf)> {
 
 /// Returns one member of each cluster that runs in Docker, or only of the cluster at etcd's default port.
 /// It runs no program.
-pub(super) fn container_clusters(host: &HostFiles) -> Vec<EtcdSetup> {
+pub(crate) fn container_clusters(host: &HostFiles) -> Vec<EtcdSetup> {
     let all = stored_containers(host);
     let active =
         candidates(&all, || listening_sockets(host).iter().any(|s| s.local.port() == DEFAULT_CLIENT_PORT));

@@ -204,7 +204,7 @@ fn numbered_setups(host: &HostFiles) -> impl Iterator<Item = (usize, EtcdSetup)>
 }
 
 /// Returns the settings of the units after the first one.
-fn other_setups(host: &HostFiles) -> impl Iterator<Item = EtcdSetup> {
+pub(super) fn other_setups(host: &HostFiles) -> impl Iterator<Item = EtcdSetup> {
     let units = member_units(host).filter(|unit| unit.container_settings().is_none()).skip(1);
     units.filter_map(|unit| {
         let settings = unit.settings().ok().filter(|settings| !unit.yields_to_process(settings))?;

@@ -59,19 +59,23 @@ pub struct Etcdutl {
     pub path: PathBuf,
     /// Messages show this text, which has the path and the version.
     pub label: String,
+    /// Set if only the running etcd leads to the program. This path ends with that process.
+    pub in_process: Option<PathBuf>,
     _copy: Option<ProgramCopy>,
 }
 
 /// A program in memory. It stays valid when its container stops or its image is unmounted.
 pub struct ProgramCopy {
     file: File,
+    source: PathBuf,
     label: String,
 }
 
 impl ProgramCopy {
     /// Copies the file `inside` of the file system at `root`, if no other user can change it.
     fn new(root: &Path, inside: &Path, source: &str) -> Result<Self, ProgramError> {
-        let path = root.join(inside.strip_prefix("/").unwrap_or(inside));
+        let relative = inside.strip_prefix("/").unwrap_or(inside);
+        let path = root.join(relative);
         // A link would lead to a file of the host.
         let has_link = path.ancestors().take_while(|part| *part != root).any(Path::is_symlink);
         if has_link || programs::check(&path).is_err() {
@@ -79,7 +83,11 @@ impl ProgramCopy {
         }
         let mut file = memory_file("etcdtop-copy")?;
         io::copy(&mut files::open(&path)?, &mut file)?;
-        Ok(Self { file, label: format!("{} of {source}", inside.display()) })
+        Ok(Self {
+            file,
+            source: Path::new(source).join(relative),
+            label: format!("{} of {source}", inside.display()),
+        })
     }
 
     /// Returns a path in `/proc` that is valid until this copy is dropped.
@@ -125,12 +133,14 @@ impl Etcdutl {
         manifest: Option<&PodManifest>,
         warn: impl Fn(&str),
     ) -> Result<Self, Vec<ProgramError>> {
-        let cached = cache.join(format!("etcd/{}.{}/etcdutl", needed.0, needed.1));
-        let cached = Some(cached).filter(|file| file.is_absolute() && mounts::exists(file));
+        let cached =
+            Some(Self::cached_path(cache, needed)).filter(|file| file.is_absolute() && mounts::exists(file));
         let installed = programs::in_path("etcdutl").into_iter().chain(cached).map(Self::from_path);
         let processes = HostProcess::find(|name| name == "etcd");
         let copies = processes.iter().filter_map(|p| copy_from_process(&p.directory, data, &["etcdutl"]));
-        let running = copies.flatten().map(Self::from_copy);
+        let running = copies
+            .flatten()
+            .map(|copy| Self { in_process: Some(copy.source.clone()), ..Self::from_copy(copy) });
         let mut reasons = Vec::new();
         for candidate in installed.chain(running) {
             match candidate.check_release(needed) {
@@ -146,12 +156,17 @@ impl Etcdutl {
         in_image.map_err(|reason| reasons.into_iter().chain([reason]).collect())
     }
 
+    /// Returns the file in etcdtop's `cache` that [`Self::find`] tries.
+    pub fn cached_path(cache: &Path, needed: Release) -> PathBuf {
+        cache.join(format!("etcd/{}.{}/etcdutl", needed.0, needed.1))
+    }
+
     fn from_path(path: PathBuf) -> Self {
-        Self { label: path.display().to_string(), path, _copy: None }
+        Self { label: path.display().to_string(), path, in_process: None, _copy: None }
     }
 
     fn from_copy(copy: ProgramCopy) -> Self {
-        Self { path: copy.path(), label: copy.label.clone(), _copy: Some(copy) }
+        Self { path: copy.path(), label: copy.label.clone(), in_process: None, _copy: Some(copy) }
     }
 
     fn check_release(mut self, needed: Release) -> Result<Self, ProgramError> {

@@ -123,7 +123,12 @@ async fn restore_three_lost_members(version: &str) {
         etcdutl(version).display()
     );
     let expect_refusal = |hosts: &Hosts| {
-        let output = hosts.run(0, &first);
+        let mut output = hosts.run(0, &first);
+        // A cluster that works is taken back only with the printed --restore-id.
+        let text = String::from_utf8_lossy(&output.stderr).into_owned();
+        if let Some(id) = text.split(' ').find(|word| word.starts_with("--restore-id=")) {
+            output = hosts.run(0, &format!("{first} {id}"));
+        }
         assert!(String::from_utf8_lossy(&output.stderr).contains("refused  etcd runs on"), "{output:?}");
     };
     expect_refusal(&hosts);
@@ -196,7 +201,7 @@ async fn static_pods_are_restored_despite_kills() {
         .unwrap();
     let members = format!("--initial-cluster=m1={}", cluster.members()[0].peer_url);
     let flags = format!("{members} --static-pods --confirm=m1");
-    host.expect(&members, 3, "etcd is a static pod");
+    host.expect(&members, 3, " --static-pods");
     fs::copy(&etcd, host.path("manifests/backup")).unwrap();
     host.expect(&flags, 3, "the kubelet also reads");
     fs::rename(host.path("manifests/backup"), host.path("manifests/.backup")).unwrap();

@@ -3,6 +3,7 @@
 mod guided;
 pub mod method;
 pub mod steps;
+mod text;
 
 use std::path::PathBuf;
 
@@ -99,7 +100,9 @@ pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestore
     }
     match RestoreMethod::find(all.as_ref().unwrap_or(settings), Procedure::Restore, args.data_dir.as_deref())
     {
-        Some(RestoreMethod::Manual(recovery)) => return run_async(method::refuse(settings, &recovery)),
+        Some(RestoreMethod::Manual(recovery)) => {
+            return run_async(method::refuse(settings, &args.run, &recovery));
+        }
         Some(RestoreMethod::Guided(installation, guide)) => {
             let request = GuidedRequest { installation: *installation, guide, file: resolve(&args.file) };
             if let Some(flag) = args.unguided_flag() {

@@ -177,7 +177,9 @@ fn check(world: &World, variant: Variant, evidence: &RepairEvidence) -> Result<(
     for objection in &found {
         objection.next.assert_short_steps();
     }
-    let is_named = found.iter().any(|o| o.kind.is_blocking() || o.next.to_string().contains("on purpose"));
+    let is_named = found.iter().any(|o| {
+        o.kind.is_blocking() || o.kind.is_quorum_warning() || o.next.to_string().contains("on purpose")
+    });
     let has_newer = own.max(world.snapshot).max(evidence.remembered_revision.map(|r| r.0)) > Some(6)
         || variant == Variant::UnreadArchive;
     require(is_named || !has_newer, "--yes passes over a newer copy")

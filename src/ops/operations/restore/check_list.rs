@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::advice::change::harmless;
 use crate::advice::copy_table::CopyRow;
 use crate::advice::next_step::NextStep;
-use crate::diagnose::repair::ObjectionKind;
+use crate::diagnose::repair::{Objection, ObjectionKind};
 use crate::host::Etcdutl;
 use crate::model::Sentence;
 use crate::ops::plan::CheckResult::{Pass, Warn};
@@ -24,6 +24,22 @@ pub struct RestoreChecks {
     /// The kind of the objection that blocks the restore.
     pub(super) objection: Option<ObjectionKind>,
     pub(super) has_quorum_warning: bool,
+    pub(super) old_cluster: OldClusterAdvice,
+    /// The checks whose steps stop etcd, or need it stopped. See `stop_checks.rs`.
+    pub(super) postponed: Vec<PreflightCheck>,
+}
+
+/// What the comparison with the old cluster gives to the later checks, and to the steps after the restore.
+#[derive(Default)]
+pub(super) struct OldClusterAdvice {
+    /// Set if that cluster works.
+    pub(super) quorum: Option<Objection>,
+    /// Whether an earlier run of this same restore has made that cluster.
+    pub(super) has_restored_id: bool,
+    /// The steps that stop it.
+    pub(super) stop: NextStep,
+    /// Its members that the new cluster does not have.
+    pub(super) left_out: Sentence,
 }
 
 impl RestoreChecks {
@@ -40,6 +56,13 @@ impl RestoreChecks {
     /// `next` tells the user how to get further.
     pub(super) fn block(&mut self, reason: impl Into<Sentence>, next: NextStep) {
         self.all.push(PreflightCheck::from_refusal(Refusal::new(reason, next)));
+    }
+
+    /// Blocks with steps that stop etcd, or lead to its stop. Only the first of these is shown.
+    pub(super) fn block_until_stopped(&mut self, reason: impl Into<Sentence>, next: NextStep) {
+        if self.postponed.is_empty() {
+            self.postponed.push(PreflightCheck::from_refusal(Refusal::new(reason, next)));
+        }
     }
 
     /// Adds a check that has not passed, with its `next` step.

@@ -5,7 +5,6 @@
 //! - a peer URL is not valid, or is listed twice;
 //! - `--restore-id` is missing, and this is not the first member by name, or this restore has finished;
 //! - an earlier run has restored this host under another name, or its data has been replaced since;
-//! - etcd runs on the data directory, and the restore cannot stop it with `--static-pods`;
 //! - no etcdutl of the right release is found.
 //!
 //! A run that continues an earlier one skips the checks of the steps that are done.
@@ -24,10 +23,6 @@ use crate::host::data::restore::RestoreStage;
 use crate::model::text::quoted_path;
 use crate::model::version::Release;
 use crate::snapshot::{Damage, IntegrityCheck, SnapshotMetadata};
-
-/// Only a running member keeps those without data from starting an empty cluster.
-const STOP_OTHERS_FIRST: &str =
-    "first stop etcd on each host where it seems down, so that it starts no empty cluster";
 
 impl RestoreChecks {
     /// Changes nothing, except that it may mount the image of etcd for a moment.
@@ -49,6 +44,9 @@ impl RestoreChecks {
             checks.check_snapshot(restore);
         }
         checks.check_static_pods(restore);
+        if restore.stage == RestoreStage::NotPrepared {
+            checks.find_etcdutl(restore, warn).await;
+        }
         if restore.stage < RestoreStage::Replaced {
             checks.check_etcd_is_stopped(restore);
             checks.check_data_dir(restore);
@@ -60,7 +58,6 @@ impl RestoreChecks {
         checks.check_write_access(restore);
         if restore.stage == RestoreStage::NotPrepared {
             checks.check_space(restore, &restore.data.path, restore.snapshot.size());
-            checks.find_etcdutl(restore, warn).await;
         }
         checks
     }
@@ -121,10 +118,9 @@ impl RestoreChecks {
                 return self.block(reason, advise_new_restore(restore));
             }
         } else {
-            let (first, _) = &restore.members[0];
-            if restore.name != *first {
-                return self
-                    .block("all members need the same --restore-id", advise_first_member(restore, first));
+            if !restore.is_first_member() {
+                let next = advise_first_member(restore);
+                return self.block_until_stopped("all members need the same --restore-id", next);
             }
             if restore.stage == RestoreStage::Finished {
                 let reason =
@@ -154,36 +150,6 @@ impl RestoreChecks {
         }
     }
 
-    fn check_etcd_is_stopped(&mut self, restore: &MemberRestore) {
-        match restore.data.is_in_use() {
-            Ok(false) => self.pass("no etcd uses the data directory"),
-            Ok(true) if restore.request.moves_pods => self.announce_stop(restore),
-            Ok(true) => {
-                let process =
-                    restore.data.process_id().map(|pid| format!(" (process {pid})")).unwrap_or_default();
-                self.block(format!("etcd runs on this data directory{process}"), advise_stop(restore));
-            }
-            Err(e) => self.block(
-                format!("cannot check whether etcd uses {}: {e}", restore.data.path.display()),
-                harmless!("run as root or as the user of etcd"),
-            ),
-        }
-    }
-
-    fn announce_stop(&mut self, restore: &MemberRestore) {
-        // The checks of a recovery have ruled out a quorum, and have named the members to stop.
-        if restore.request.is_recovery() {
-            return self.pass("etcd runs, and will be stopped");
-        }
-        self.warn(
-            "etcd runs on this data directory, and will be stopped. If only this member is broken, \
-             replace it instead: see etcdtop member replace --help",
-        );
-        if has_other_members(restore) {
-            self.warn(format!("{STOP_OTHERS_FIRST}; then confirm this plan"));
-        }
-    }
-
     async fn find_etcdutl(&mut self, restore: &MemberRestore, warn: impl Fn(&str)) {
         let needed = oldest_usable_etcdutl(restore);
         let manifest = match &restore.etcd_pod {
@@ -207,11 +173,12 @@ impl RestoreChecks {
                 if restore.release.is_none() {
                     lines.push("It also works for etcd 3.4".into());
                 }
-                self.block(
-                    lines.join(". "),
-                    Change::new("take etcdutl from the release archive of etcd, and use --etcdutl")
-                        .measured(),
-                );
+                let mut next =
+                    Change::new("take etcdutl from the release archive of etcd, and use --etcdutl");
+                if restore.members.len() > 1 {
+                    next = next.on("each host");
+                }
+                self.block(lines.join(". "), next.measured());
             }
         }
     }
@@ -232,13 +199,15 @@ fn advise_on_damage(restore: &MemberRestore, damage: &Damage) -> NextStep {
     harmless!("find another snapshot").by_shell(format!("etcdtop snapshot list {}", quoted_path(directory)))
 }
 
-fn advise_first_member(restore: &MemberRestore, first: &str) -> NextStep {
+fn advise_first_member(restore: &MemberRestore) -> NextStep {
+    let (first, _) = &restore.members[0];
     let without = Change::new("restore the cluster without it")
         .by_shell(restore.command_without_first_member())
         .only_if(format!("if the host of {first} is lost"));
     Change::new(format!("restore {first} first, which prints the command for this host"))
         .measured()
         .then(without)
+        .then(restore.advice_for_inspection())
 }
 
 fn advise_new_restore(restore: &MemberRestore) -> NextStep {
@@ -246,28 +215,8 @@ fn advise_new_restore(restore: &MemberRestore) -> NextStep {
         .only_if("to restore the whole cluster again")
 }
 
-#[expect(clippy::disallowed_methods, reason = "the user has asked to restore this member")]
-fn advise_stop(restore: &MemberRestore) -> NextStep {
-    let installation = restore.installation();
-    let is_recovery = restore.request.is_recovery();
-    if !is_recovery && installation.is_active_static_pod() {
-        return harmless!("use --static-pods");
-    }
-    let stop = installation.stop_advice().measured().on(if is_recovery { "this host" } else { "every host" });
-    let first = if has_other_members(restore) {
-        Change::new(STOP_OTHERS_FIRST).measured()
-    } else {
-        NextStep::default()
-    };
-    first.then(stop)
-}
-
-fn has_other_members(restore: &MemberRestore) -> bool {
-    restore.former_members.len() > 1 || restore.members.len() > 1
-}
-
 /// Files of 3.4 and 3.5 have no storage version, and 3.4 has no etcdutl. 3.5.10 added `--bump-revision`.
-fn oldest_usable_etcdutl(restore: &MemberRestore) -> Release {
+pub(super) fn oldest_usable_etcdutl(restore: &MemberRestore) -> Release {
     match restore.release.unwrap_or((3, 5)) {
         (3, 5) if restore.bump().is_some() => Release(3, 5, 10),
         (major, minor) => Release(major, minor, 0),

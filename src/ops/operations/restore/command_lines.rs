@@ -30,26 +30,45 @@ impl MemberRestore {
     /// The arguments of etcdtop name all members, so that the other host needs no metadata file.
     /// `--etcdutl` is left out: on the other host, any user could own that path.
     pub(super) fn arguments_for(&self, member: &str) -> String {
-        self.arguments(member, Some(format!("--restore-id={}", self.id)), &self.members)
+        self.arguments(member, vec![format!("--restore-id={}", self.id)], &self.members)
     }
 
     /// Returns the command for this host and a new cluster without its first member.
     pub(super) fn command_without_first_member(&self) -> String {
-        let etcdutl = self.request.etcdutl.as_ref().map(|path| format!("--etcdutl={}", quoted_path(path)));
-        format!("etcdtop {}", self.arguments(&self.name, etcdutl, &self.members[1..]))
+        self.own_command(Vec::new(), &self.members[1..])
     }
 
-    fn arguments(
-        &self,
-        member: &str,
-        extra_flag: Option<String>,
-        members: &[(String, Vec<String>)],
-    ) -> String {
+    /// Returns this command with the id of a restore that starts now.
+    pub(super) fn command_with_new_id(&self) -> String {
+        let mut flags = vec![format!("--restore-id={}", self.new_id)];
+        if !self.request.moves_pods && self.is_of_static_pod() {
+            flags.push("--static-pods".into());
+        }
+        self.own_command(flags, &self.members)
+    }
+
+    /// Returns the step that restores the member of this host alone, if the restore may be only a copy.
+    pub(super) fn advice_for_inspection(&self) -> NextStep {
+        if self.untouched_member.is_none() || self.members.len() == 1 {
+            return NextStep::default();
+        }
+        let alone = self.members.iter().filter(|(name, _)| *name == self.name).cloned().collect::<Vec<_>>();
+        Change::new("restore it as the only member")
+            .by_shell(self.own_command(Vec::new(), &alone))
+            .only_if("if you only want a copy for inspection")
+    }
+
+    fn own_command(&self, mut flags: Vec<String>, members: &[(String, Vec<String>)]) -> String {
+        flags.extend(self.request.etcdutl.as_ref().map(|path| format!("--etcdutl={}", quoted_path(path))));
+        format!("etcdtop {}", self.arguments(&self.name, flags, members))
+    }
+
+    fn arguments(&self, member: &str, extra_flags: Vec<String>, members: &[(String, Vec<String>)]) -> String {
         let mut words = vec![
             format!("snapshot restore {}", quoted_path(&self.file)),
             format!("--name={}", shell_quoted(member)),
         ];
-        words.extend(extra_flag);
+        words.extend(extra_flags);
         words.push(format!("--initial-cluster={}", shell_quoted(&format_members(members))));
         if let Some(kind) = self.request.installation {
             words.push(format!("--installation={kind}"));

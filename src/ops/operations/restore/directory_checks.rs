@@ -7,7 +7,7 @@
 //! - the user is neither root nor the owner of the data;
 //! - etcd could start with a WAL that the restore has not replaced.
 //!
-//! A data directory that is missing or empty only gets a warning.
+//! A data directory that is missing, empty, or not that of etcd only gets a warning.
 //!
 //! Example: the old data has `member/snap` but no `member/wal`, so etcd may keep its WAL elsewhere.
 //! The restore is blocked until the user passes `--wal-dir`.
@@ -21,13 +21,14 @@ use super::target::MemberRestore;
 use super::wal::{WalSetting, has_foreign_link};
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::NextStep;
-use crate::host::data::directory::{is_wal_in_use, wal_files};
+use crate::host::data::directory::{DataDir, is_wal_in_use, wal_files};
 use crate::host::data::restore::RestoreStage;
 use crate::model::Bytes;
 use crate::model::text::quoted_path;
-use crate::ops::plan::conditions::wait;
+use crate::ops::plan::PreflightCheck;
+use crate::ops::plan::conditions::{Refusal, wait};
 use crate::os::is_mount_root;
-use crate::snapshot::{RESTORE_WAL_SIZE, spare_space, writable_space};
+use crate::snapshot::{RESTORE_WAL_SIZE, Snapshot, spare_space, stored_members, writable_space};
 
 fn make_writable() -> NextStep {
     Change::new("check the path, run as root, or mount its disk read-write").measured()
@@ -64,6 +65,12 @@ impl RestoreChecks {
             );
         } else if !data.parent().is_some_and(Path::exists) {
             self.block_missing_parent(data);
+        } else if let Some(member) = &restore.untouched_member {
+            self.warn(format!(
+                "the etcd of this host uses {}. If you start etcd with {directory} while the old members \
+                 run, two clusters accept writes",
+                member.data.path.display()
+            ));
         } else if !data.exists() {
             self.warn(format!(
                 "{directory} does not exist, and gets the owner of its parent: check the path. If etcd \
@@ -109,11 +116,13 @@ impl RestoreChecks {
                     "{} is a symlink or a mount point, which a rename cannot replace",
                     path.display()
                 );
-                let next = Change::new("replace it by a directory with a copy of its files").measured().then(
+                let replace =
+                    Change::new("replace it by a directory with a copy of its files, while etcd is stopped");
+                let next = replace.measured().then(
                     Change::new("remove a mount from fstab too, or the old files return at the next boot")
                         .measured(),
                 );
-                self.block(reason, next);
+                self.postponed.push(PreflightCheck::from_refusal(Refusal::new(reason, next)));
             }
         }
     }
@@ -176,6 +185,10 @@ impl RestoreChecks {
         if request.wal_dir.is_some() || has_manifest_default {
             return;
         }
+        // A member that has lost its data leaves an empty db at each start.
+        if restore.wal_setting == WalSetting::Default && has_no_members(data) {
+            return;
+        }
         let wal = data.wal();
         if data.member().join("snap").exists() && !wal.exists() {
             let default = harmless!("use --wal-dir={} if etcd has no such setting", quoted_path(&wal));
@@ -231,7 +244,7 @@ impl RestoreChecks {
         if moves_pods && device_of(&pods.running) != device_of(&pods.stopped) {
             let from = pods.running.display();
             let to = pods.stopped.display();
-            self.block(
+            self.block_until_stopped(
                 format!(
                     "{from} and {to} are on different file systems, so a rename cannot move the manifests"
                 ),
@@ -260,8 +273,8 @@ impl RestoreChecks {
             );
             let mut advice = format!("free {} on that disk", needed.saturating_sub(free));
             // A recovery reads the old data.
-            if !restore.request.is_recovery() {
-                advice += ", or stop etcd and move the old data to another disk";
+            if !restore.request.is_recovery() && !restore.data.is_in_use().unwrap_or(true) {
+                advice += ", or move the old data to another disk";
             }
             let next = Change::new(advice)
                 .measured()
@@ -278,6 +291,11 @@ impl RestoreChecks {
             self.pass(format!("the disk of {directory} has space for {needed}"));
         }
     }
+}
+
+fn has_no_members(data: &DataDir) -> bool {
+    Snapshot::open(&data.database())
+        .is_ok_and(|db| stored_members(&db).is_ok_and(|members| members.is_empty()))
 }
 
 /// Returns the device of the path, or of its nearest parent that exists.

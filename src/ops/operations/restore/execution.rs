@@ -14,7 +14,6 @@ use super::survivor::Survivor;
 use super::target::MemberRestore;
 use crate::advice::change::Change;
 use crate::config::env;
-use crate::diagnose::repair::ObjectionKind;
 use crate::host::data::restore::{RestoreDirectory, resolve};
 use crate::host::static_pods::{ETCD, MANIFESTS};
 use crate::host::{Etcdutl, RestoreEntry, RestoreStart, child};
@@ -107,7 +106,7 @@ impl<'a> RestoreRun<'a> {
         let has_old_data = self.restore.has_old_data();
         for objection in self.restore.check_repair().await.objections {
             let mut reason = self.restore.describe(&objection);
-            if objection.kind == ObjectionKind::QuorumWarning && !self.has_quorum_warning && has_old_data {
+            if objection.kind.is_quorum_warning() && !self.has_quorum_warning && has_old_data {
                 reason.reason.push(". This is new since the plan");
                 reason.next =
                     reason.next.then(Change::new("run the command again").only_if("to restore anyway"));
@@ -188,7 +187,6 @@ impl<'a> RestoreRun<'a> {
 }
 
 fn start_entry(restore: &MemberRestore) -> RestoreEntry {
-    let others = restore.members.iter().map(|(name, _)| name).filter(|name| **name != restore.name);
     RestoreEntry::Started(RestoreStart {
         at: Timestamp::now(),
         by: current_user(&env),
@@ -203,7 +201,10 @@ fn start_entry(restore: &MemberRestore) -> RestoreEntry {
         } else {
             restore.arguments_for(&restore.name)
         },
-        other_members: others.map(|name| (name.clone(), restore.arguments_for(name))).collect(),
+        other_members: restore
+            .other_names()
+            .map(|name| (name.clone(), restore.arguments_for(name)))
+            .collect(),
         is_recovery: restore.request.is_recovery(),
         cluster_id: Some(restore.cluster_id()),
     })

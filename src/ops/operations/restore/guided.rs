@@ -14,16 +14,19 @@ use itertools::Itertools;
 
 use super::check_list::RestoreChecks;
 use super::expected_cluster::ExpectedCluster;
-use super::report::RestoreReport;
+use super::report::{RestoreNotes, RestoreReport};
 use crate::advice::change::{Change, harmless};
 use crate::advice::copy_table::CopyRow;
 use crate::advice::guide::GuideLine;
 use crate::advice::installation::Guide;
+use crate::diagnose::repair::TO_ROLL_BACK;
 use crate::model::installation::Installation;
 use crate::model::keys::revisions::format_revision;
 use crate::model::membership::MemberRecord;
 use crate::model::text::quoted_path;
 use crate::model::{ClusterEvidence, ClusterView, MemberView, Revision, UntrustedText};
+use crate::ops::plan::PreflightCheck;
+use crate::ops::plan::conditions::Refusal;
 use crate::os::PathRule;
 use crate::snapshot::{
     RestoredState, Snapshot, SnapshotError, SnapshotMetadata, VerifyDepth, applied_index,
@@ -61,7 +64,16 @@ impl GuidedRecovery {
         recovery.check_backup(&recovery.request.file.clone(), &urls);
         recovery.check_members(evidence);
         if evidence.healthy_voter_count() > 0 {
-            recovery.checks.warn("the cluster works: save a snapshot of it first");
+            let next = harmless!("find its repair instead")
+                .by_etcdtop("diagnose")
+                .only_if("if only one member is broken")
+                .then(
+                    harmless!("first save a snapshot of it")
+                        .by_etcdtop("snapshot save")
+                        .only_if(TO_ROLL_BACK),
+                );
+            let warning = Refusal::new("the cluster works", next.with_flags(&evidence.connection));
+            recovery.checks.all.push(PreflightCheck::warning(warning));
         }
         recovery
     }
@@ -108,14 +120,14 @@ impl GuidedRecovery {
             Revision(0) => "the data".into(),
             revision => format!("revision {}", format_revision(revision)),
         };
-        let notes = vec![
-            format!("Kept: {kept} of {source}."),
-            "Lost: all later writes.".into(),
-            format!(
+        let notes = RestoreNotes {
+            loss: vec![format!("Kept: {kept} of {source}."), "Lost: all later writes.".into()],
+            remarks: vec![format!(
                 "You run the steps for {}. etcdtop changes no file, and checks the result.",
                 installation.row().name
-            ),
-        ];
+            )],
+            repairs: Vec::new(),
+        };
         let name = installation.stateful_set.clone().unwrap_or_else(|| installation.kind.to_string());
         RestoreReport::of_plan(name, Path::new(""), notes, &self.checks)
     }

@@ -4,15 +4,21 @@
 use std::path::Path;
 
 use super::check_list::RestoreChecks;
-use super::report::RestoreReport;
+use super::report::{RestoreNotes, RestoreReport};
+use crate::advice::change::harmless;
 use crate::advice::installation::Manual;
-use crate::diagnose::repair::{Repair, advise, alternatives, choose_repair, list_copies};
+use crate::advice::next_step::NextStep;
+use crate::diagnose::repair::{
+    Repair, RepairChoice, advise, alternatives, choose_repair, diagnose_on, list_copies,
+};
 use crate::host::data::directory::DataDir;
 use crate::host::data::restore::resolve;
 use crate::host::{DataReader, EtcdSetup, HostFiles, MemberFiles, read_repair_evidence};
-use crate::model::ConnectionFlags;
 use crate::model::host::repair::RepairEvidence;
 use crate::model::installation::Installation;
+use crate::model::{ConnectionFlags, sentence};
+use crate::ops::plan::PreflightCheck;
+use crate::ops::plan::conditions::Refusal;
 use crate::poll::peer_check::PeerCheckOptions;
 
 pub struct ManualRecovery {
@@ -25,45 +31,56 @@ pub struct ManualRecovery {
 }
 
 impl ManualRecovery {
-    /// Returns a plan without steps, whose only check blocks.
-    pub async fn report(&self) -> RestoreReport {
+    /// Returns a plan without steps, and the reason why it is blocked.
+    pub async fn refuse(&self) -> (RestoreReport, Refusal) {
         let row = self.installation.row();
         let mut checks = RestoreChecks::default();
-        checks.block(format!("etcdtop does not replace the data of {}", row.name), self.manual.into());
         let evidence = self.collect_evidence().await;
         checks.copies = evidence.as_ref().map(list_copies).unwrap_or_default();
-        let notes = if let Some(evidence) = &evidence {
-            self.describe_repairs(evidence)
+        let mut notes = RestoreNotes::default();
+        let mut next = NextStep::from(self.manual);
+        if let Some(evidence) = &evidence {
+            let choice = choose_repair(evidence);
+            notes.repairs = self.describe_repairs(evidence, &choice);
+            if !matches!(
+                choice.repair,
+                Repair::NewCluster(_) | Repair::RestoreHere(_) | Repair::RestoreOthers(_)
+            ) {
+                next = next.only_if("if you still want a new cluster");
+            }
         } else {
-            let next = if row.can_inspect_host {
-                "Only the host of a member shows its copies of the data. On each of these hosts, run: sudo \
-                 etcdtop diagnose"
-                    .into()
+            let look = if row.can_inspect_host {
+                diagnose_on("the host of each member", "check the cluster and the copies of its data")
             } else {
-                format!("To check the cluster, run: {}", self.connection.etcdtop("diagnose"))
+                harmless!("check the cluster").by_etcdtop("diagnose").with_flags(&self.connection)
             };
-            vec!["etcdtop has not checked the cluster: it may work, and need no such repair.".into(), next]
-        };
+            checks.warn("etcdtop has not checked the cluster: it may work, and need no such repair");
+            next = look.then(next.only_if("if you still want a new cluster"));
+        }
+        let reason = Refusal::new(format!("etcdtop does not replace the data of {}", row.name), next);
+        checks.all.push(PreflightCheck::from_refusal(reason.clone()));
         let member = evidence.map(|evidence| evidence.own.name.raw().to_owned()).unwrap_or_default();
         let data_dir = self.installation.data_dir.as_deref().or(row.data_dir.map(Path::new));
-        RestoreReport::of_plan(member, data_dir.unwrap_or(Path::new("")), notes, &checks)
+        (RestoreReport::of_plan(member, data_dir.unwrap_or(Path::new("")), notes, &checks), reason)
     }
 
-    fn describe_repairs(&self, evidence: &RepairEvidence) -> Vec<String> {
-        let choice = choose_repair(evidence);
+    fn describe_repairs(&self, evidence: &RepairEvidence, choice: &RepairChoice) -> Vec<Refusal> {
         if choice.repair == Repair::Nothing {
-            return vec![
-                "The member of this host needs no repair. Save a snapshot before you replace its data."
-                    .into(),
-            ];
+            let save = harmless!("save a snapshot before you replace its data");
+            return vec![Refusal::new(
+                "the cluster works, and the member of this host needs no repair",
+                save,
+            )];
         }
-        let mut notes = vec!["The repair that loses least:".into()];
-        notes.extend(advise(evidence, &choice).rows(&self.connection).iter().map(ToString::to_string));
-        for other in alternatives(evidence, &choice) {
-            notes.push(format!("Or, {}:", other.condition));
-            notes.extend(other.next.rows(&self.connection).iter().map(ToString::to_string));
+        let best = advise(evidence, choice).with_flags(&self.connection);
+        let mut repairs = vec![Refusal::new("this repair loses least", best)];
+        for other in alternatives(evidence, choice) {
+            repairs.push(Refusal::new(
+                sentence!("or, {}", other.condition),
+                other.next.with_flags(&self.connection),
+            ));
         }
-        notes
+        repairs
     }
 
     async fn collect_evidence(&self) -> Option<RepairEvidence> {

@@ -48,13 +48,17 @@ struct OldHistory {
 
 impl OldCluster {
     fn read(restore: &MemberRestore) -> Self {
-        let db = Snapshot::open(&restore.data.database()).ok();
+        let (data, wal) = match &restore.untouched_member {
+            Some(member) => (&member.data, member.wal.clone()),
+            None => (&restore.data, restore.wal()),
+        };
+        let db = Snapshot::open(&data.database()).ok();
         // The memory is about the first etcd of a host.
         let first = stored_setups(&HostFiles::this()).next().and_then(|setup| setup.path("data-dir"));
-        let is_first = first.is_none_or(|path| resolve(&path) == restore.data.path);
+        let is_first = first.is_none_or(|path| resolve(&path) == data.path);
         Self {
             members: db.as_ref().and_then(|db| stored_members(db).ok()).unwrap_or_default(),
-            wal_ids: read_wal_ids(&restore.wal()),
+            wal_ids: read_wal_ids(&wal),
             history: db.as_ref().and_then(|db| compare(restore, db)),
             remembered: if is_first { state_of_this_host().cluster } else { None },
         }

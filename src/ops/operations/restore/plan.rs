@@ -71,6 +71,7 @@ impl<'a> RestorePlan<'a> {
     ) -> Self {
         let mut checks = RestoreChecks::new(restore, warn).await;
         checks.check_read_only(&mode, is_dry_run);
+        checks.add_postponed(restore);
         Self { restore, steps: RestoreAction::remaining(restore), checks, is_dry_run }
     }
 
@@ -89,7 +90,7 @@ impl<'a> RestorePlan<'a> {
         ask: impl FnOnce(&str, &RestoreChecks) -> Result<(), String>,
     ) -> RestoreDecision<'a> {
         if let Some(reason) = self.checks.first(CheckResult::Block) {
-            return RestoreDecision::Blocked(reason, self.checks);
+            return RestoreDecision::Blocked(reason, self.checks.into());
         }
         if !self.steps.is_empty()
             && let Err(reason) = ask(&self.restore.name, &self.checks)
@@ -100,16 +101,16 @@ impl<'a> RestorePlan<'a> {
         if self.is_dry_run {
             RestoreDecision::DryRun
         } else {
-            RestoreDecision::Confirmed(ConfirmedRestore(self))
+            RestoreDecision::Confirmed(ConfirmedRestore(self).into())
         }
     }
 }
 
 /// Whether a restore may start.
 pub enum RestoreDecision<'a> {
-    Confirmed(ConfirmedRestore<'a>),
+    Confirmed(Box<ConfirmedRestore<'a>>),
     /// A check refuses the restore. The caller needs the checks to undo what an earlier run has done.
-    Blocked(Refusal, RestoreChecks),
+    Blocked(Refusal, Box<RestoreChecks>),
     NotConfirmed(String),
     DryRun,
 }

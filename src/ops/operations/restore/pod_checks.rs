@@ -73,6 +73,9 @@ impl RestoreChecks {
         let Some(directory) = pod.data_directory() else {
             return self.block_pod_without_data_dir(restore, pod);
         };
+        if restore.untouched_member.is_some() {
+            return;
+        }
         if directory != restore.data.path {
             return self.block_or_warn(
                 restore.request.moves_pods,
@@ -102,7 +105,7 @@ impl RestoreChecks {
     }
 
     fn block_unknown_pod(&mut self, restore: &MemberRestore, reason: String, next: NextStep) {
-        self.block(reason, next);
+        self.block_until_stopped(reason, next);
         // The advice moves the manifest of the API server away, so the next run cannot check it.
         self.check_api_server(restore);
     }
@@ -111,7 +114,7 @@ impl RestoreChecks {
         let pods = &restore.request.pods;
         let must_move = restore.stage < RestoreStage::Replaced || pods.has_stopped_pods();
         if must_move && !restore.request.moves_pods {
-            self.block(
+            self.block_until_stopped(
                 "etcd is a static pod, which must stop before the restore and start after it",
                 harmless!("use --static-pods"),
             );

@@ -3,7 +3,8 @@
 //!
 //! The rule:
 //! 1. `diagnose::repair::check_new_cluster` gets the files of this host and the answers of the other members.
-//!    Each of its objections blocks the restore or warns, by its kind.
+//!    Each of its objections blocks the restore or warns, by its kind. If the restore writes into a directory
+//!    that etcd does not use, the files of etcd's own directory give further warnings.
 //! 2. `recover quorum` is also blocked if etcd runs as the only member, with an undamaged WAL. It always has
 //!    a warning. Neither applies after an earlier run has moved the old data aside.
 //! 3. If the old cluster is back and this member still has its old data, the static pods that an earlier run
@@ -13,24 +14,29 @@
 //! rejoin them with its data. The next run is blocked, and moves the manifests of m1 back.
 
 use std::io;
+use std::path::Path;
 use std::sync::{MutexGuard, PoisonError};
 
 use jiff::Timestamp;
 
-use super::check_list::RestoreChecks;
+use super::check_list::{OldClusterAdvice, RestoreChecks};
 use super::survivor::Survivor;
 use super::target::MemberRestore;
 use super::wal::has_data_dir;
 use crate::advice::change::harmless;
 use crate::advice::copy_table::CopyRow;
-use crate::diagnose::repair::{ClusterRequest, Objection, ObjectionKind, check_new_cluster, list_copies};
+use crate::diagnose::repair::{
+    ClusterRequest, Objection, ObjectionKind, advise_stop, check_new_cluster, check_separate_copy,
+    left_out_names, list_copies,
+};
+use crate::host::data::directory::DataDir;
 use crate::host::data::restore::resolve;
 use crate::host::static_pods::{ETCD, MANIFESTS};
 use crate::host::{
     DataReader, EtcdSetup, HostFiles, MemberFiles, apply_logged_error, container_with_data,
     read_repair_evidence, stored_setups,
 };
-use crate::model::host::repair::RepairEvidence;
+use crate::model::host::repair::{OwnData, Peer, RepairEvidence};
 use crate::model::text::quoted_path;
 use crate::model::{Revision, UntrustedText};
 use crate::ops::plan::CheckResult;
@@ -41,13 +47,15 @@ use crate::os::files::directory_of;
 pub(super) struct RepairCheck {
     pub(super) objections: Vec<Objection>,
     copies: Vec<CopyRow>,
+    advice: OldClusterAdvice,
 }
 
 impl RestoreChecks {
     pub(super) async fn check_cluster(&mut self, restore: &MemberRestore) {
-        let RepairCheck { objections, copies } = restore.check_repair().await;
+        let RepairCheck { objections, copies, advice } = restore.check_repair().await;
         self.copies = copies;
-        for objection in &objections {
+        self.old_cluster = advice;
+        for objection in objections {
             self.add_objection(restore, objection);
         }
         if let Some(survivor) = &restore.request.survivor
@@ -57,16 +65,20 @@ impl RestoreChecks {
         }
     }
 
-    fn add_objection(&mut self, restore: &MemberRestore, objection: &Objection) {
+    fn add_objection(&mut self, restore: &MemberRestore, objection: Objection) {
         let kind = objection.kind;
-        if kind == ObjectionKind::QuorumWarning {
+        if kind.is_quorum_warning() {
             self.has_quorum_warning = true;
         }
         if kind.is_blocking() && self.objection.is_none() {
             self.objection = Some(kind);
         }
-        let refusal = restore.describe(objection);
-        self.block_or_warn(kind.is_blocking(), refusal.reason, refusal.next);
+        let Refusal { reason, next } = restore.describe(&objection);
+        match kind {
+            ObjectionKind::ClusterWorks { .. } => self.old_cluster.quorum = Some(objection),
+            ObjectionKind::PeersRun => self.block_until_stopped(reason, next),
+            _ => self.block_or_warn(kind.is_blocking(), reason, next),
+        }
     }
 
     fn check_recovery(&mut self, restore: &MemberRestore, survivor: &Survivor) {
@@ -96,8 +108,6 @@ impl RestoreChecks {
 
 impl MemberRestore {
     pub(super) async fn check_repair(&self) -> RepairCheck {
-        let mut evidence = self.collect_evidence().await;
-        evidence.unread_copies.retain(|copy| resolve(&copy.path) != self.file);
         let request = ClusterRequest {
             is_recovery: self.request.is_recovery(),
             revision: self.status.revision.max(Revision(1)),
@@ -105,18 +115,36 @@ impl MemberRestore {
             members: &self.members,
             former_names: &self.former_names(),
         };
+        let mut evidence = self.read_target().await;
         let mut objections = check_new_cluster(&evidence, &request);
         // Only the advice to start etcd needs the full check of the old files, which can take minutes.
-        if objections.iter().any(|o| o.kind == ObjectionKind::ClusterIsBack) && self.has_damaged_data() {
+        if objections.iter().any(needs_valid_data) && self.has_damaged_data() {
             evidence.own.data = evidence.own.data.rejected();
             objections = check_new_cluster(&evidence, &request);
+        }
+        if let Some(member) = &self.untouched_member {
+            let has_data = evidence.own.data != OwnData::Missing;
+            evidence = self.collect_evidence(&member.data, &member.wal, Some(&member.setup)).await;
+            let of_target = objections.into_iter().filter(|o| has_data || o.kind.is_blocking());
+            objections = of_target.chain(check_separate_copy(&evidence, &request)).collect();
+            objections.dedup();
+        }
+        if !self.has_old_data() {
+            objections.retain(|o| !matches!(o.kind, ObjectionKind::ClusterWorks { .. }));
         }
         let mut copies = list_copies(&evidence);
         if !request.is_recovery {
             let chosen = CopyRow::new(quoted_path(&self.file), Some(request.revision), "chosen");
             put_first(&mut copies, chosen.written_at(self.snapshot_time(), evidence.read_at));
         }
-        RepairCheck { objections, copies }
+        let mut running = evidence.peers.iter().filter_map(Peer::running);
+        let advice = OldClusterAdvice {
+            quorum: None,
+            has_restored_id: running.any(|etcd| etcd.cluster_id == Some(self.cluster_id())),
+            stop: advise_stop(&evidence, &request, !self.request.moves_pods),
+            left_out: left_out_names(&evidence, &request),
+        };
+        RepairCheck { objections, copies, advice }
     }
 
     fn snapshot_time(&self) -> Option<Timestamp> {
@@ -148,16 +176,27 @@ impl MemberRestore {
             && self.reader().read(&self.data.database(), &self.wal()).damage().is_some()
     }
 
-    async fn collect_evidence(&self) -> RepairEvidence {
+    /// Returns the evidence of the directory that the restore replaces.
+    async fn read_target(&self) -> RepairEvidence {
+        let host = HostFiles::this();
+        let stored = stored_setups(&host).find(|setup| has_data_dir(setup, &self.data.path));
+        let setup = stored.or_else(|| container_with_data(&host, &self.data.path));
+        self.collect_evidence(&self.data, &self.wal(), setup.as_ref()).await
+    }
+
+    async fn collect_evidence(
+        &self,
+        data: &DataDir,
+        wal: &Path,
+        setup: Option<&EtcdSetup>,
+    ) -> RepairEvidence {
         let host = HostFiles::this();
         let options = &self.request.peer_check;
-        let setups: Vec<_> = stored_setups(&host).collect();
-        let setup = setups.iter().find(|setup| has_data_dir(setup, &self.data.path));
-        let container = if setup.is_none() { container_with_data(&host, &self.data.path) } else { None };
-        let setup = setup.or(container.as_ref());
         // etcdtop remembers only the first etcd of a host.
-        let is_first =
-            container.is_none() && setups.first().is_none_or(|first| has_data_dir(first, &self.data.path));
+        let is_first = match stored_setups(&host).next() {
+            Some(first) => has_data_dir(&first, &data.path),
+            None => setup.is_none() && self.untouched_member.is_none(),
+        };
         let mut memory = options.memory(is_first);
         if !self.request.is_recovery() {
             memory.snapshot_directories.push(directory_of(&self.file).into());
@@ -169,20 +208,26 @@ impl MemberRestore {
         };
         let mut evidence = read_repair_evidence(
             &host,
-            MemberFiles { data: &self.data, wal: &self.wal(), setup, report, is_copy_needed: true },
+            MemberFiles { data, wal, setup, report, is_copy_needed: true },
             &memory,
             &mut self.reader(),
         );
-        evidence.own.setup.installation = self.installation();
+        evidence.unread_copies.retain(|copy| resolve(&copy.path) != self.file);
+        if data.path == self.data.path {
+            evidence.own.setup.installation = self.installation();
+        }
         let credentials = setup.and_then(EtcdSetup::peer_credentials);
-        if self.data.is_database_open().unwrap_or(false) {
+        if data.is_database_open().unwrap_or(false) {
             options.ask_own_member(&mut evidence, credentials.as_ref()).await;
         } else if let Some(setup) = setup
             && report.is_some()
         {
-            apply_logged_error(&host, setup, &self.data, &mut evidence);
+            apply_logged_error(&host, setup, data, &mut evidence);
         }
         options.ask_peers(&mut evidence, credentials.as_ref()).await;
+        if !self.request.is_recovery() {
+            options.ask_for_health(&mut evidence).await;
+        }
         if options.has_short_names {
             evidence.shorten_names();
         }
@@ -220,6 +265,14 @@ impl MemberRestore {
             Err(e) => format!("The stopped pods cannot be started ({e}). Run: {}", pods.start_command()),
         })
     }
+}
+
+/// Returns whether the objection counts on a start of this member with its data.
+const fn needs_valid_data(objection: &Objection) -> bool {
+    matches!(
+        objection.kind,
+        ObjectionKind::ClusterIsBack | ObjectionKind::ClusterWorks { is_member_broken: false }
+    )
 }
 
 /// Replaces the row of the same file, and keeps its number of keys.

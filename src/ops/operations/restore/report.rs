@@ -1,24 +1,44 @@
-//! The texts of a restore: its plan and its result.
+//! The plan and the result of a restore, as data.
 
 use std::path::Path;
 
 use itertools::Itertools;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use super::check_list::RestoreChecks;
 use super::plan::RestoreAction;
 use super::target::MemberRestore;
-use super::wal::WalSetting;
 use crate::advice::copy_table::CopyRow;
+use crate::advice::next_step::NextStep;
 use crate::host::static_pods::API_SERVER;
-use crate::host::{HostFiles, container_endpoint};
-use crate::model::installation::InstallationKind;
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::{printable, shell_quoted};
 use crate::model::units::quantity;
-use crate::model::{ClusterId, ConnectionFlags, Endpoint, Revision};
+use crate::model::{ClusterId, ConnectionFlags, Revision, Sentence};
+use crate::ops::plan::conditions::Refusal;
 use crate::ops::plan::{PreflightCheck, serialize_checks};
 use crate::snapshot::Platform;
+
+/// What the user must know before a restore. JSON has all of it as one list of lines.
+#[derive(Default)]
+pub struct RestoreNotes {
+    /// What is lost, and where the old data goes.
+    pub loss: Vec<String>,
+    pub remarks: Vec<String>,
+    /// Repairs that may lose less.
+    pub repairs: Vec<Refusal>,
+}
+
+impl Serialize for RestoreNotes {
+    fn serialize<S: Serializer>(&self, target: S) -> Result<S::Ok, S::Error> {
+        let mut lines = [self.loss.as_slice(), &self.remarks].concat();
+        for repair in &self.repairs {
+            lines.push(repair.first_line().to_string());
+            lines.extend(repair.step_rows().iter().map(ToString::to_string));
+        }
+        lines.serialize(target)
+    }
+}
 
 /// The command for the host of another member, quoted for a shell.
 #[derive(Serialize)]
@@ -36,7 +56,7 @@ pub struct RestoreReport {
     #[serde(skip)]
     pub source: String,
     pub copies: Vec<CopyRow>,
-    pub notes: Vec<String>,
+    pub notes: RestoreNotes,
     /// The text shows these lines only with `--explain`.
     pub details: Vec<String>,
     pub steps: Vec<&'static str>,
@@ -50,7 +70,29 @@ pub struct RestoreReport {
     pub revision: Option<Revision>,
     pub cluster_id: Option<ClusterId>,
     pub other_members: Vec<RestoreCommand>,
-    pub next: Vec<String>,
+    #[serde(serialize_with = "serialize_steps")]
+    pub next: NextStep,
+    /// The steps with which the plan ends.
+    #[serde(skip)]
+    pub by_hand: NextStep,
+    /// The directories with the data that the restore has replaced. `None` if etcd uses another directory.
+    #[serde(skip)]
+    pub old_data: Option<String>,
+    #[serde(skip)]
+    left_out: Sentence,
+}
+
+/// A command has a line of its own, which starts with two spaces.
+fn serialize_steps<S: Serializer>(next: &NextStep, target: S) -> Result<S::Ok, S::Error> {
+    let mut lines = Vec::new();
+    for step in next.steps() {
+        let sentence = step.sentence().capitalized();
+        match step.command(&ConnectionFlags::unknown()) {
+            Some(command) => lines.extend([format!("{sentence}:"), format!("  {command}")]),
+            None => lines.push(format!("{sentence}.")),
+        }
+    }
+    lines.serialize(target)
 }
 
 impl RestoreReport {
@@ -59,13 +101,24 @@ impl RestoreReport {
         let revision = format_revision(restore.status.revision);
         let keys = quantity(restore.status.total_key, "key");
         let survivor = restore.request.survivor.as_ref();
-        let mut notes = vec![format!("Kept: revision {revision} with {keys}. Lost: all later writes.")];
+        let loss = match &restore.untouched_member {
+            Some(member) => vec![
+                format!("Kept: revision {revision} with {keys}. Lost if you use it: all later writes."),
+                format!("etcd keeps its data in {}.", member.data.path.display()),
+            ],
+            None => vec![
+                format!("Kept: revision {revision} with {keys}. Lost: all later writes."),
+                format!(
+                    "Any old data stays on this host, in {}.",
+                    restore.data.restore_directory("ID").display()
+                ),
+            ],
+        };
+        let mut notes = Vec::new();
         if survivor.is_none() {
             let names = restore.members.iter().map(|(name, _)| name).join(", ");
             notes.push(format!("New cluster: {names}."));
         }
-        let old_data = restore.data.restore_directory("ID");
-        notes.push(format!("Any old data stays on this host, in {}.", old_data.display()));
         if restore.members.len() > 1 {
             notes.push("Restore each member. A member that is not restored cannot join.".into());
         }
@@ -98,10 +151,12 @@ impl RestoreReport {
         details.push(format!("etcdutl snapshot restore gets these flags: {flags}"));
         let steps = steps.iter().map(|step| step.title()).collect();
         let source = restore.request.file.display().to_string();
+        let notes = RestoreNotes { loss, remarks: notes, repairs: Vec::new() };
         Self {
             source,
             details,
             steps,
+            by_hand: restore.steps_to_use_copy(),
             ..Self::of_plan(restore.name.clone(), &restore.data.path, notes, checks)
         }
     }
@@ -109,7 +164,7 @@ impl RestoreReport {
     pub(super) fn of_plan(
         member: String,
         data_dir: &Path,
-        notes: Vec<String>,
+        notes: RestoreNotes,
         checks: &RestoreChecks,
     ) -> Self {
         Self {
@@ -117,6 +172,7 @@ impl RestoreReport {
             data_dir: data_dir.display().to_string(),
             copies: checks.copies.clone(),
             notes,
+            left_out: checks.old_cluster.left_out.clone(),
             checks: checks
                 .all
                 .iter()
@@ -127,80 +183,31 @@ impl RestoreReport {
         }
     }
 
+    /// Returns what a restore that is done has changed.
+    pub fn describe_result(&self) -> String {
+        let Self { member, data_dir, .. } = self;
+        if self.steps.is_empty() {
+            format!("{member} was already restored: nothing was changed")
+        } else if self.old_data.is_none() {
+            format!("{member} is restored into {data_dir}, which etcd does not use yet")
+        } else {
+            format!("{member} is restored")
+        }
+    }
+
     /// Adds the ids, the commands for the other members, and the next steps.
     pub fn set_done(&mut self, restore: &MemberRestore) {
         let id = restore.id.to_string();
-        let others = restore.members.iter().map(|(name, _)| name).filter(|name| **name != restore.name);
-        self.other_members = others
-            .map(|name| RestoreCommand {
-                member: name.clone(),
-                command: format!("etcdtop {}", restore.arguments_for(name)),
-            })
-            .collect();
-        let flags = &connection_after(restore);
-        let moves_pods = restore.request.moves_pods;
-        if restore.wal_setting == WalSetting::Unknown && restore.request.wal_dir.is_none() {
-            self.next.push(
-                "If etcd runs with --wal-dir, move the old *.wal files out of that directory, and those of \
-                 member/wal into it."
-                    .into(),
-            );
+        let commands = restore.other_names().map(|name| (name.clone(), restore.command_for(name)));
+        self.other_members = commands.map(|(member, command)| RestoreCommand { member, command }).collect();
+        self.next = restore.steps_after(&self.left_out);
+        if restore.untouched_member.is_none() {
+            let wal = restore.wal_dir.as_ref().map(|wal| format!(" and {}/restore-{id}", wal.display()));
+            let directory = restore.data.restore_directory(&id);
+            self.old_data = Some(format!("{}{}", directory.display(), wal.unwrap_or_default()));
         }
-        let start = restore.installation().stopped().start_advice();
-        let start = if moves_pods { String::new() } else { format!("Now {start}. ") };
-        let when = if restore.members.len() > 1 { "When all members run," } else { "Then" };
-        // diagnose finds the member of this host by its peer URL, and each host has the same loopback URLs.
-        let is_loopback =
-            restore.peer_urls.split(',').all(|url| Endpoint::parse(url).is_ok_and(|url| url.is_loopback()));
-        let (check, proof) = if is_loopback {
-            ("status", format!("id {}", restore.cluster_id()))
-        } else {
-            ("diagnose", format!("{} runs with the restored data", restore.name))
-        };
-        self.next.push(format!("{start}{when} this must say \"{proof}\":"));
-        self.next.push(format!("  {}", flags.etcdtop(check)));
-        for (text, command) in restore.state.steps(flags) {
-            self.next.push(text.into());
-            self.next.push(format!("  {command}"));
-        }
-        if let Some(advice) = advise_on_kubernetes(restore) {
-            self.next.push(advice.into());
-        }
-        if let Some(survivor) = &restore.request.survivor {
-            self.next.extend(survivor.next_steps(flags));
-        }
-        let wal = restore.wal_dir.as_ref().map(|wal| format!(" and {}/restore-{id}", wal.display()));
-        let directory = restore.data.restore_directory(&id);
-        self.next.push(format!("Old data: {}{}.", directory.display(), wal.unwrap_or_default()));
         self.cluster_id = Some(restore.cluster_id());
         self.restore_id = Some(id);
         self.revision = Some(restore.revision());
     }
-}
-
-/// Without an endpoint, etcdtop finds the containers of Docker, but not those of Podman.
-fn connection_after(restore: &MemberRestore) -> ConnectionFlags {
-    let given = &restore.request.connection;
-    if restore.installation().kind == InstallationKind::Podman
-        && given.etcdtop.is_empty()
-        && let Some(endpoint) = container_endpoint(&HostFiles::this(), &restore.data.path)
-        && !endpoint.is_default_client_url()
-    {
-        return ConnectionFlags { is_sudo: given.is_sudo, ..ConnectionFlags::of_endpoints(endpoint.raw()) };
-    }
-    given.clone()
-}
-
-/// Returns the restarts that clear the caches of Kubernetes, except those that the restore has done itself.
-fn advise_on_kubernetes(restore: &MemberRestore) -> Option<&'static str> {
-    if restore.request.moves_pods {
-        return Some("Then restart every kubelet.");
-    }
-    if restore.platform == Platform::Other {
-        return None;
-    }
-    if restore.moved_manifest.is_some() {
-        return Some("Then restart API server, controller-manager, scheduler and every kubelet.");
-    }
-    Some("Only then start the API servers. Restart controller-manager, scheduler and every kubelet.")
 }

@@ -20,13 +20,14 @@ use std::{fs, io};
 use itertools::Itertools;
 
 use crate::advice::change::{Change, harmless};
+use crate::advice::next_step::NextStep;
 use crate::host::data::directory::DataDir;
 use crate::host::data::restore::{RestoreDirectory, RestoreStage};
 use crate::host::{DataReader, EtcdSetup, is_same_file};
 use crate::model::host::local_etcd::DataReport;
 use crate::model::membership::MemberRecord;
 use crate::model::text::shell_quoted;
-use crate::model::{ConnectionFlags, MemberId, UntrustedText};
+use crate::model::{MemberId, UntrustedText};
 use crate::ops::plan::conditions::Refusal;
 use crate::os::files;
 use crate::snapshot::{Snapshot, SnapshotError, read_wal_ids, stored_members};
@@ -93,22 +94,19 @@ impl Survivor {
         Ok(Self { member, others, file, is_resumed, member_count, data: report, moved })
     }
 
-    /// Returns the command that adds each other member, after a sentence that introduces them.
-    pub(super) fn next_steps(&self, connection: &ConnectionFlags) -> Vec<String> {
-        if self.others.is_empty() {
-            return Vec::new();
-        }
-        let names = self.others.iter().map(|m| &m.name).join(", ");
-        let mut lines = vec![format!("Keep etcd stopped on {names}. Add them from here, one at a time:")];
-        for m in &self.others {
+    /// Returns the steps that add the other members.
+    pub(super) fn next_steps(&self) -> NextStep {
+        let mut next = NextStep::default();
+        for (position, m) in self.others.iter().enumerate() {
             let urls = match self.moved.iter().find(|(name, _)| *name == m.name) {
                 Some((_, new_url)) => shell_quoted(new_url.raw()),
                 None => shell_quoted(&m.peer_urls.iter().map(UntrustedText::raw).join(",")),
             };
+            let when = if position == 0 { "" } else { "then " };
             let arguments = format!("member add {} --peer-urls={urls}", shell_quoted(m.name.raw()));
-            lines.push(format!("  {}", connection.etcdtop(&arguments)));
+            next = next.then(Change::new(format!("{when}add {}", m.name)).by_etcdtop(arguments).measured());
         }
-        lines
+        next
     }
 
     pub(super) fn create_link(&self, directory: &RestoreDirectory<'_>) -> io::Result<()> {

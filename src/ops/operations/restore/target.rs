@@ -29,8 +29,8 @@ use crate::host::data::directory::DataDir;
 use crate::host::data::restore::{RestoreStage, resolve};
 use crate::host::static_pods::{ETCD, StaticPods};
 use crate::host::{
-    DataReader, EtcdSettings, HostFiles, PodManifest, SettingsError, container_with_data, moved_manifest,
-    stored_setups,
+    DataReader, EtcdSettings, EtcdSetup, HostFiles, PodManifest, SettingsError, container_with_data,
+    member_with_other_directory, moved_manifest, stored_setups,
 };
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::membership::MemberRecord;
@@ -132,6 +132,25 @@ impl EtcdPod {
     }
 }
 
+/// The member of this host, if the restore writes into another directory.
+pub(super) struct UntouchedMember {
+    pub(super) setup: EtcdSetup,
+    pub(super) data: DataDir,
+    pub(super) wal: PathBuf,
+}
+
+impl UntouchedMember {
+    fn find(request: &RestoreRequest, target: &DataDir, pod: Option<&EtcdPod>) -> Option<Self> {
+        let is_of_pod = pod.and_then(EtcdPod::data_directory).as_ref() == Some(&target.path);
+        if request.is_recovery() || request.moves_pods || is_of_pod {
+            return None;
+        }
+        let (setup, data) = member_with_other_directory(&HostFiles::this(), &target.path)?;
+        let wal = setup.path("wal-dir").unwrap_or_else(|| data.wal());
+        Some(Self { setup, data, wal })
+    }
+}
+
 /// A request, completed from the snapshot and the files of this host.
 pub struct MemberRestore {
     pub(super) request: RestoreRequest,
@@ -155,6 +174,7 @@ pub struct MemberRestore {
     pub name: String,
     pub(super) peer_urls: String,
     pub(super) data: DataDir,
+    pub(super) untouched_member: Option<UntouchedMember>,
     pub(super) wal_setting: WalSetting,
     /// `None` if the WAL is in `member/wal`.
     pub(super) wal_dir: Option<PathBuf>,
@@ -231,6 +251,7 @@ impl MemberRestore {
             wal_setting,
             stage: data.stage(&id.to_string()),
             moved_manifest: moved_manifest(&HostFiles::this(), &data),
+            untouched_member: UntouchedMember::find(&request, &data, pod),
             data,
             etcd_pod,
             id,
@@ -319,6 +340,20 @@ impl MemberRestore {
     /// Reads from the disk whether the data is still to be replaced. `stage` is from the start of this run.
     pub(super) fn has_old_data(&self) -> bool {
         self.data.stage(&self.id.to_string()) < RestoreStage::Replaced
+    }
+
+    /// Returns whether this host has the first member by name, whose restore makes the id for all.
+    pub(super) fn is_first_member(&self) -> bool {
+        self.name == self.members[0].0
+    }
+
+    pub(super) fn is_of_static_pod(&self) -> bool {
+        matches!(&self.etcd_pod, Ok(Some(pod)) if pod.data_directory().as_ref() == Some(&self.data.path))
+    }
+
+    /// Returns the new members of the other hosts.
+    pub(super) fn other_names(&self) -> impl Iterator<Item = &String> {
+        self.members.iter().map(|(name, _)| name).filter(|name| **name != self.name)
     }
 
     pub(super) fn token(&self) -> String {

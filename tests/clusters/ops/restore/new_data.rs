@@ -4,8 +4,6 @@ use std::fs;
 
 use etcd_client::{AlarmAction, AlarmType, Client};
 use etcdtop::advice::installation::Procedure;
-use etcdtop::advice::next_step::NextStep;
-use etcdtop::model::ConnectionFlags;
 use etcdtop::model::installation::{Installation, InstallationKind};
 use serde_json::json;
 use strum::IntoEnumIterator;
@@ -164,8 +162,8 @@ async fn each_distribution_is_referred_to_its_manual_unless_the_directory_is_new
             member.host.with_command("", |_, env| run_with(&["recover", "quorum", &kind, flag], env))
         };
         let manual = |procedure| {
-            let steps = NextStep::from(Installation::from(kind).manual(procedure).unwrap());
-            words(&itertools::join(steps.rows(&ConnectionFlags::default()), "\n"))
+            let manual = Installation::from(kind).manual(procedure).unwrap();
+            format!("{}: {}", manual.summary, manual.url)
         };
         let is_managed = [K3s, Rke2, K0s, OpenShift, Talos, Bitnami, Operator].contains(&kind);
         assert_eq!(kind.is_managed(), is_managed, "{kind}");
@@ -180,7 +178,7 @@ async fn each_distribution_is_referred_to_its_manual_unless_the_directory_is_new
                 assert!(refused.code == 3 && text.contains(&manual(Procedure::RecoverQuorum)), "{text}");
                 assert!(text.contains("has not checked the cluster"), "{text}");
                 let has_shell = [K3s, Rke2, K0s, OpenShift].contains(&kind);
-                assert_eq!(text.contains("Only the host of a member"), has_shell, "{text}");
+                assert_eq!(text.contains("On the host of each member"), has_shell, "{text}");
             }
         } else if kind == StatefulSet {
             member.host.expect(&flags, 0, "--replicas=0");

@@ -37,7 +37,9 @@ pub struct QuorumArgs {
 pub(super) fn run(settings: &Settings, args: &QuorumArgs) -> Result<Exit> {
     print_warnings(settings);
     match RestoreMethod::find(settings, Procedure::RecoverQuorum, args.data_dir.as_deref()) {
-        Some(RestoreMethod::Manual(recovery)) => return run_async(method::refuse(settings, &recovery)),
+        Some(RestoreMethod::Manual(recovery)) => {
+            return run_async(method::refuse(settings, &args.run, &recovery));
+        }
         Some(RestoreMethod::Guided(installation, _)) => {
             let step = installation.new_cluster_step("if the quorum is lost for good", "");
             let next = step.with_flags(&settings.connection_flags(&settings.endpoints.value));

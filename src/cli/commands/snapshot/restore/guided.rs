@@ -8,7 +8,9 @@ use color_eyre::eyre::{WrapErr, eyre};
 use jiff::Timestamp;
 use tokio::time::{sleep, timeout};
 
-use super::steps::{RestoreRunArgs, format_plan, print_failure, print_report};
+use super::steps::RestoreRunArgs;
+use super::text::{format_plan, format_result, print_failure, print_refusal, print_success};
+use crate::advice::change::{Change, harmless};
 use crate::advice::guide::GuideLine;
 use crate::cli::connect::{access, first_poll_timeout, require_one_cluster};
 use crate::cli::exit::Exit;
@@ -34,10 +36,10 @@ pub async fn run(settings: &Settings, args: &RestoreRunArgs, request: GuidedRequ
     let mut recovery = GuidedRecovery::new(request, &view);
     recovery.checks.check_read_only(&access_mode(settings), args.dry_run);
     let mut report = recovery.report();
-    let mut plan = format_plan(&report, args);
     if let Some(reason) = recovery.checks.first(CheckResult::Block) {
-        return print_report(settings, &report, &plan, Exit::Refused, Some(reason));
+        return print_refusal(settings, &report, args.explain, &reason);
     }
+    let mut plan = format_plan(&report, args.plan_form(), args.explain);
     let guide = recovery.guide();
     let mut steps = TextReport::default();
     add_guide(&mut steps, "by hand", &guide);
@@ -45,17 +47,17 @@ pub async fn run(settings: &Settings, args: &RestoreRunArgs, request: GuidedRequ
     if args.dry_run {
         report.guide = guide;
         plan.append(steps);
-        return print_report(settings, &report, &plan, Exit::Done, None);
+        return print_success(settings, &report, &plan);
     }
     plan.print_on_stderr();
     if let Err(reason) = args.confirmation().confirm_restore(&report.member, &recovery.checks) {
-        return print_failure(settings, &report, Exit::Refused, reason.into());
+        return print_failure(settings, &report, Exit::Refused, &reason.into());
     }
     report.guide = guide;
     steps.print_on_stderr();
     let Some(access) = access else {
         let reason = "etcdtop has no endpoint of this cluster. After the steps, run etcdtop diagnose on it";
-        return print_failure(settings, &report, Exit::Unknown, reason.into());
+        return print_failure(settings, &report, Exit::Unknown, &reason.into());
     };
 
     let advice = "for the new cluster. Run the steps in another terminal. Ctrl-C ends only the wait";
@@ -66,21 +68,16 @@ pub async fn run(settings: &Settings, args: &RestoreRunArgs, request: GuidedRequ
         Ok(status) => status,
         Err(e) => {
             let reason = sentence!("{e:#}. Run {}", Part::Command(diagnose));
-            return print_failure(settings, &report, Exit::Failed, reason.into());
+            return print_failure(settings, &report, Exit::Failed, &reason.into());
         }
     };
     report.cluster_id = Some(status.cluster_id);
     report.revision = Some(status.revision);
     let revision = format_revision(status.revision);
-    let next = [
-        GuideLine::Text("Finish the remaining steps. Then check all members:".into()),
-        GuideLine::Code(Part::Command(diagnose).into()),
-    ];
-    report.next = next.iter().map(GuideLine::to_string).collect();
-    let mut text = TextReport::default();
-    text.row(Tone::Good, "done", format!("the new cluster has a leader, and revision {revision}"));
-    add_guide(&mut text, "next", &next);
-    print_report(settings, &report, &text, Exit::Done, None)
+    let check = harmless!("check all members").by_shell(diagnose);
+    report.next = Change::new("finish the remaining steps").measured().then(check);
+    let result = format!("the new cluster has a leader, and revision {revision}");
+    print_success(settings, &report, &format_result(&report, result))
 }
 
 /// The guide is also needed if the certificates are lost, so that is no error.

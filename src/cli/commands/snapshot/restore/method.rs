@@ -4,17 +4,15 @@ use std::path::Path;
 
 use color_eyre::Result;
 
-use super::steps::print_report;
-use crate::advice::copy_table::format_copies;
+use super::steps::RestoreRunArgs;
+use super::text::print_refusal;
 use crate::advice::installation::{Guide, Procedure, Repairs};
 use crate::cli::exit::Exit;
-use crate::cli::output::TextReport;
 use crate::config::Settings;
 use crate::host::data::restore::resolve;
 use crate::host::{EtcdSetup, HostFiles, stored_setups};
 use crate::model::installation::{Installation, InstallationKind};
 use crate::ops::operations::restore::ManualRecovery;
-use crate::ops::plan::PreflightCheck;
 use crate::poll::peer_check::PeerCheckOptions;
 use crate::poll::remembered_installation;
 
@@ -67,11 +65,7 @@ fn find_installation(
     }
 }
 
-pub async fn refuse(settings: &Settings, recovery: &ManualRecovery) -> Result<Exit> {
-    let report = Box::pin(recovery.report()).await;
-    // The notes have commands, which must stay whole.
-    let mut text = TextReport::default();
-    text.table([format_copies(&report.copies, true), report.notes.clone()].concat());
-    let reason = report.checks.first().map(PreflightCheck::message);
-    print_report(settings, &report, &text, Exit::Refused, reason)
+pub async fn refuse(settings: &Settings, args: &RestoreRunArgs, recovery: &ManualRecovery) -> Result<Exit> {
+    let (report, reason) = Box::pin(recovery.refuse()).await;
+    print_refusal(settings, &report, args.explain, &reason)
 }
