@@ -7,3 +7,4 @@ pub mod operations;
 mod other_process;
 mod paste;
 mod replay;
+mod step_keys;

@@ -9,6 +9,7 @@ pub mod restore_hosts;
 pub mod saving_host;
 pub mod series;
 pub mod slow_defragmentation;
+pub mod slow_disk;
 pub mod stalled_defragmentation;
 pub mod tools;
 pub mod wrapped_etcd;

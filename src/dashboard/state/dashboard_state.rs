@@ -151,12 +151,20 @@ pub struct Lists {
     pub selected: BTreeMap<ListId, RowKey>,
     /// The time when the user last selected a member.
     pub(super) member_selected_at: Option<Timestamp>,
+    pub(super) leader_choice: Option<LeaderChoice>,
     /// The members that had a critical finding in the last view.
     pub(super) failing_members: Vec<MemberId>,
     /// Without an entry, the list has its default order.
     pub sorted_by: BTreeMap<Screen, SortColumn>,
     /// This list has all rows below the clients. With `None`, the Load screen has all lists that fit.
     pub enlarged: Option<LoadList>,
+}
+
+/// The user has selected a member while the header advised a move of the leader.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LeaderChoice {
+    pub advised: MemberId,
+    pub selected: MemberId,
 }
 
 impl Lists {

@@ -170,7 +170,14 @@ static OTHER_ACTIONS: &[Action] = &[
     ),
     action!(Snapshot, "snapshot", ["s"], Change, "save a snapshot", "snapshot"),
     action!(Disarm, "alarms", ["a"], Change, "disarm alarms", "disarm"),
-    action!(MoveLeader, "move_leader", ["L"], Change, "make the selected member the leader", "move leader"),
+    action!(
+        MoveLeader,
+        "move_leader",
+        ["L"],
+        Change,
+        "make the advised or selected member leader",
+        "move leader"
+    ),
     action!(MemberMenu, "member_menu", ["m"], Change, "menu of the member: replace, remove, add", "actions"),
     action!(AddMember, "add_member", [], Change, "add a learner, wait for it, and promote it"),
     action!(PromoteMember, "promote_member", [], Change, "make the selected learner a voter"),
@@ -275,7 +282,7 @@ pub fn action_of(next: &NextStep) -> Option<ActionId> {
         next_step::Action::ShowWriters => ActionId::Show(Screen::Load),
         next_step::Action::ShowSizes => ActionId::Show(Screen::Keys),
         next_step::Action::StartInLab => ActionId::LabMenu,
-        next_step::Action::VerifySnapshot(_) => ActionId::Show(Screen::Snapshots),
+        next_step::Action::VerifySnapshot(_) => ActionId::Verify,
     })
 }
 

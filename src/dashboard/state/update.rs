@@ -14,6 +14,7 @@ mod plan_dialog;
 mod prometheus;
 pub mod replay;
 mod snapshot_directory;
+mod step;
 mod view;
 
 use std::time::Duration;
@@ -26,6 +27,7 @@ use super::key::KeyCode;
 use super::message::{Effect, Message, ReplayEvent};
 use super::observation::keys::KeysEvent;
 use super::screen::Screen;
+use crate::diagnose::FindingKey;
 use crate::model::Severity;
 use crate::model::cluster::event::EventKind;
 use crate::recording::RecordingEntry;
@@ -53,6 +55,7 @@ pub fn update(state: &mut State, msg: Message) -> Vec<Effect> {
     let time_before = state.shown.view.at;
     let is_from_user = state.toasts.is_replying || matches!(msg, Message::Wheel(_));
     let member_before = if is_from_user { list::selected_member(state) } else { None };
+    let place_before = place(state);
     if matches!(msg, Message::Key(_) | Message::Click(..)) && !state.is_paste {
         state.toasts.dismiss();
         state.was_about_revisions = None;
@@ -78,7 +81,12 @@ pub fn update(state: &mut State, msg: Message) -> Vec<Effect> {
         list::select_important_member(state);
     } else if list::selected_member(state) != member_before {
         state.lists.member_selected_at = Some(state.wall_time);
+        // A screen and the evidence of a finding select a member by themselves.
+        if place(state) == place_before {
+            step::choose_selected_member(state);
+        }
     }
+    step::forget_old_choice(state);
     if !keeps_data || state.keys.table.parent != Some(state.keys.location()) {
         state.update_key_table();
     }
@@ -87,6 +95,11 @@ pub fn update(state: &mut State, msg: Message) -> Vec<Effect> {
     }
     state.toasts.is_replying = false;
     std::mem::take(&mut state.effects)
+}
+
+/// Returns the open screen, and the finding whose evidence it shows.
+fn place(state: &State) -> (Screen, Option<FindingKey>) {
+    (state.screen, state.charts.evidence.as_ref().map(|shown| shown.finding.key.clone()))
 }
 
 /// Handles a message that is not about the time on screen.

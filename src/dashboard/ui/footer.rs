@@ -13,7 +13,6 @@ use ratatui::layout::{Layout, Rect};
 use ratatui::widgets::Tabs;
 
 use super::panes::operation::summary::stop_point;
-use super::panes::worst_finding;
 use super::screens;
 use super::style::{BADGE, BOLD, KEY, WARNING};
 use super::surface::Surface;
@@ -23,6 +22,7 @@ use super::text::names::{name, render_stored};
 use crate::dashboard::state::frame::ClickTarget;
 use crate::dashboard::state::keymap::{ACTIONS, Action, Group, action};
 use crate::dashboard::state::panes::fleet::FleetAccess;
+use crate::dashboard::state::queries::header_finding::explained_finding;
 use crate::dashboard::state::screen::{SCREENS, Screen};
 use crate::dashboard::state::{ActionId, DashboardMode, State};
 use crate::diagnose::Finding;
@@ -69,7 +69,7 @@ fn filter_line(state: &State, toast: Option<StyledLine>, columns: u16) -> Styled
 
 /// Returns the keys that help now, the most important first.
 fn helpful_actions(state: &State) -> Vec<&'static Action> {
-    let finding = worst_finding::explained_finding(state);
+    let finding = explained_finding(state);
     let is_incident = state.shown.verdict.kind.is_incident();
     let mut ids = vec![ActionId::Help, ActionId::Stop];
     // The Overview shows only a part of the log of an operation.
@@ -77,7 +77,7 @@ fn helpful_actions(state: &State) -> Vec<&'static Action> {
         ids.push(ActionId::Show(Screen::Log));
     }
     if let Some(finding) = finding
-        && let Some(next) = state.step_action(&worst_finding::current_steps(state, finding).0)
+        && let Some(next) = state.step_action(&state.shown_steps(finding))
     {
         // Outside an incident, the keys for the daily work keep their places.
         let is_main_key = screen_keys(state).iter().take(MAIN_KEYS).contains(&next);
@@ -148,7 +148,7 @@ fn can_help(state: &State, action: &Action) -> bool {
         ActionId::Compact | ActionId::Defragment | ActionId::RollingDefrag => {
             !matches!(assess_cluster(view).kind, VerdictKind::Degraded | VerdictKind::Corrupt)
         }
-        ActionId::MoveLeader => state.members().selected().is_none_or(|m| m.state.is_healthy()),
+        ActionId::MoveLeader => state.new_leader().is_none_or(|m| m.state.is_healthy()),
         _ => true,
     }
 }

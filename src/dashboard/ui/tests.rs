@@ -36,6 +36,7 @@ mod overview;
 mod replay;
 mod sizes;
 mod snapshot_directory;
+mod step_keys;
 
 fn state(views: &[ClusterEvidence]) -> State {
     let access =

@@ -7,14 +7,14 @@
 //! `defragment when all members are healthy again`.
 
 use crate::advice::change::harmless;
-use crate::advice::next_step::{Action, NextStep};
+use crate::advice::next_step::Action;
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::Finding;
+use crate::diagnose::finding::{Finding, FindingKind};
 use crate::model::{AlarmKind, MemberState, Part, sentence};
 
 pub(super) fn postpone_steps(input: &Evidence<'_>, finding: &mut Finding) {
     let view = input.view;
-    if let Some((index, later)) = first_blocked_step(input, &finding.next) {
+    if let Some((index, later)) = first_blocked_step(input, finding) {
         finding.next.postpone_from(index, later);
     }
     let failed: Vec<_> = view.voters().filter(|m| m.state.has_failed()).collect();
@@ -27,10 +27,10 @@ pub(super) fn postpone_steps(input: &Evidence<'_>, finding: &mut Finding) {
 }
 
 /// Returns the index of the step, and the text in its place.
-fn first_blocked_step(input: &Evidence<'_>, next: &NextStep) -> Option<(usize, String)> {
-    for (index, step) in next.steps().iter().enumerate() {
+fn first_blocked_step(input: &Evidence<'_>, finding: &Finding) -> Option<(usize, String)> {
+    for (index, step) in finding.next.steps().iter().enumerate() {
         if let Some(action) = step.action()
-            && let Some(later) = postpone(input, action)
+            && let Some(later) = postpone(input, finding.kind, action)
         {
             return Some((index, later));
         }
@@ -39,7 +39,7 @@ fn first_blocked_step(input: &Evidence<'_>, next: &NextStep) -> Option<(usize, S
 }
 
 /// Returns the step in place of an action whose plan is blocked now.
-fn postpone(input: &Evidence<'_>, action: &Action) -> Option<String> {
+fn postpone(input: &Evidence<'_>, kind: FindingKind, action: &Action) -> Option<String> {
     let view = input.view;
     let verb = match action {
         Action::Compact(_) => "compact",
@@ -59,7 +59,9 @@ fn postpone(input: &Evidence<'_>, action: &Action) -> Option<String> {
         return Some(format!("{verb} when the cluster has a leader again"));
     }
     let frees_space = matches!(action, Action::Compact(_) | Action::Defragment | Action::Recover);
-    if frees_space && view.alarm_member_ids(AlarmKind::Corrupt).next().is_some() {
+    // While both alarms are raised, the plan disarms CORRUPT, and not NOSPACE.
+    let is_about_space = frees_space || kind == FindingKind::Alarm(AlarmKind::NoSpace);
+    if is_about_space && view.alarm_member_ids(AlarmKind::Corrupt).next().is_some() {
         return Some(format!("{verb} when CORRUPT is disarmed"));
     }
     if *action == Action::Defragment {

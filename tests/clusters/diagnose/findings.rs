@@ -1,7 +1,6 @@
 //! Causes problems on real clusters, and checks the findings.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Client};
@@ -20,6 +19,7 @@ use crate::common::run::{json, run_blocking, run_with_slow_clock};
 use crate::support::cluster::{TestCluster, binaries};
 use crate::support::learner::Learner;
 use crate::support::operate::dialer;
+use crate::support::slow_disk::SlowDisk;
 use crate::support::writes::{BackgroundPuts, client, put_unless_full, puts};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -249,27 +249,6 @@ async fn member_with_different_data_is_found_by_majority() {
     assert!(refused.all().contains("a hash check delays writes"), "{}", refused.all());
 }
 
-/// Whether a thread of the process is in an fsync or fdatasync call.
-fn is_in_fsync(pid: u32) -> bool {
-    // The numbers of fdatasync and fsync on x86_64 and on arm64.
-    let calls = if cfg!(target_arch = "x86_64") { ["75 ", "74 "] } else { ["83 ", "82 "] };
-    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
-    let system_call =
-        |t: &std::fs::DirEntry| std::fs::read_to_string(t.path().join("syscall")).unwrap_or_default();
-    threads.into_iter().any(|t| calls.iter().any(|call| system_call(&t).starts_with(call)))
-}
-
-/// Sets the flag when it is dropped, so that a failed test leaves no running task.
-#[derive(Default)]
-struct StopOnDrop(Arc<AtomicBool>);
-
-impl Drop for StopOnDrop {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
-/// Simulates a slow disk: the test suspends the member during an fsync, and etcd measures a long fsync.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-all: slow"]
 async fn slow_disk_is_found_before_its_member_fails() {
@@ -285,22 +264,7 @@ async fn slow_disk_is_found_before_its_member_fails() {
     let _writer = BackgroundPuts::start(&client, 8);
     let leader = view.leader_view().unwrap().label();
     let index = cluster.members().iter().position(|m| m.name == leader).unwrap();
-    let stop = StopOnDrop::default();
-    let disk_thread = {
-        let (cluster, is_stopped) = (Arc::clone(&cluster), Arc::clone(&stop.0));
-        let pid = cluster.members()[index].pid().unwrap();
-        std::thread::spawn(move || {
-            while !is_stopped.load(Ordering::Relaxed) {
-                if is_in_fsync(pid) {
-                    cluster.suspend(index).unwrap();
-                    std::thread::sleep(Duration::from_millis(700));
-                    cluster.resume(index).unwrap();
-                    // Let the member respond to scrapes and writes.
-                    std::thread::sleep(Duration::from_millis(100));
-                }
-            }
-        })
-    };
+    let _disk = SlowDisk::start(&cluster, index);
     // The real disk may be slow for the followers, too.
     let words = format!("on {leader}; it is the leader");
     let is_about_leader = |f: &Finding| {
@@ -317,8 +281,6 @@ async fn slow_disk_is_found_before_its_member_fails() {
     diagnosis_watch
         .wait_until("slow calls", |watch| (0..3).any(|i| watch.now(i, "call_time") > Some(0.15)))
         .await;
-    drop(stop);
-    disk_thread.join().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -238,6 +238,9 @@ fn check_interval(id: ActionId, state: &State) -> Reason {
 }
 
 fn check_verify(state: &State) -> Reason {
+    if state.is_listing_findings() && state.finding_with_key(ActionId::Verify).is_some() {
+        return None;
+    }
     if state.screen != Screen::Snapshots {
         return Some("select a snapshot on the Snapshots screen first");
     }

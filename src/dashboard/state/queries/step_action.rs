@@ -1,16 +1,97 @@
-//! The action that the dashboard offers for the next step of a finding.
+//! The steps of a finding as the dashboard shows them, and the key that does one.
+//!
+//! A step names a key only while that key does the step.
+//! Example: the header says "press L: move the leader to m2", and the cursor is on m3. `L` plans the move to m2.
+//! If the user now selects m1, `L` is for m1, and the header names no key until m2 is selected.
 
-use crate::advice::next_step::NextStep;
+use super::header_finding::explained_finding;
+use crate::advice::change::harmless;
+use crate::advice::next_step::{Action, NextStep};
+use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::{ActionId, Screen, State, action_of};
+use crate::diagnose::{Finding, MemberKey};
+use crate::model::MemberView;
 
 impl State {
-    /// Returns `None` if the step has no action, or would open a screen whose data was not recorded.
+    pub fn shown_steps(&self, finding: &Finding) -> NextStep {
+        let frees_space =
+            matches!(finding.next.action(), Some(Action::Compact(_) | Action::Defragment | Action::Recover));
+        let operations = &self.shown.operations;
+        if frees_space
+            && (operations.running().is_some()
+                || operations.elsewhere().is_some_and(|other| other.since.is_some()))
+        {
+            return harmless!("wait until the operation has finished");
+        }
+        let view = &self.shown.view;
+        let mut members = view
+            .members
+            .iter()
+            .filter(|m| finding.members.is_empty() || finding.members.contains(&MemberKey::of(m)));
+        let has_log = members.any(|m| view.log_of(m).is_some());
+        if has_log { finding.next.clone().with_log_screen() } else { finding.next.clone() }
+    }
+
+    /// Returns `None` if no key does the step now.
     pub fn step_action(&self, next: &NextStep) -> Option<ActionId> {
         let id = action_of(next)?;
         if self.mode.has_recorded_data() && !self.has_data_for(id) {
             return None;
         }
-        Some(id)
+        match next.action()? {
+            Action::MoveLeader(_) if !self.is_listing_findings() && self.has_other_choice() => None,
+            // The screen has no sizes until the user asks for them, because they cost a snapshot.
+            Action::ShowSizes if self.screen == Screen::Keys => {
+                let keys = &self.shown.keys;
+                if keys.sizes.is_none() && keys.sizes_progress.is_none() {
+                    Some(ActionId::ReadSizes)
+                } else {
+                    None
+                }
+            }
+            _ if id == ActionId::Show(self.screen) => None,
+            _ => Some(id),
+        }
+    }
+
+    /// Returns the finding on screen whose step names the key of `id`.
+    pub(in crate::dashboard::state) fn finding_with_key(&self, id: ActionId) -> Option<&Finding> {
+        let has_key = |finding: &&Finding| self.step_action(&self.shown_steps(finding)) == Some(id);
+        if self.is_listing_findings() {
+            return self.shown.findings.iter().chain(&self.shown.ended_findings).find(has_key);
+        }
+        explained_finding(self).filter(has_key)
+    }
+
+    /// Returns whether the window with all findings and their steps is open.
+    pub(in crate::dashboard::state) const fn is_listing_findings(&self) -> bool {
+        matches!(self.overlay, Some(Overlay::Explain { under: None, .. }))
+    }
+
+    /// Returns the member that the key of [`ActionId::MoveLeader`] plans for.
+    pub fn new_leader(&self) -> Option<&MemberView> {
+        match self.advised_leader() {
+            Some(advised) if !self.has_other_choice() => Some(advised),
+            _ => self.members().selected(),
+        }
+    }
+
+    /// Returns the member to which the header advises to move the leader.
+    pub(in crate::dashboard::state) fn advised_leader(&self) -> Option<&MemberView> {
+        let Action::MoveLeader(to) = explained_finding(self)?.next.action()? else { return None };
+        self.member_with_argument(to)
+    }
+
+    /// Returns the member that a command with this argument reaches.
+    pub(in crate::dashboard::state) fn member_with_argument(&self, argument: &str) -> Option<&MemberView> {
+        self.shown.view.members.iter().find(|m| m.listed && m.argument() == argument)
+    }
+
+    /// Returns whether the cursor is on a member that the user has selected instead of the advised one.
+    fn has_other_choice(&self) -> bool {
+        let Some(choice) = self.lists.leader_choice else { return false };
+        let selected = self.members().selected().and_then(|m| m.id);
+        choice.selected != choice.advised && selected == Some(choice.selected)
     }
 
     fn has_data_for(&self, id: ActionId) -> bool {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tui_input::Input;
 
 use super::navigation::{self, move_by, move_by_page, show};
-use super::{coach, delete, keys, list, operation, plan_dialog, replay, snapshot_directory};
+use super::{coach, delete, keys, list, operation, plan_dialog, replay, snapshot_directory, step};
 use crate::config::ThemeName;
 use crate::dashboard::state::dashboard_state::{Background, DetailsPage};
 use crate::dashboard::state::keymap::action;
@@ -23,6 +23,12 @@ pub(super) const PASTE_IGNORED: &str = "this looks like pasted text and is ignor
 pub(super) fn perform(state: &mut State, id: ActionId) {
     if let Some(reason) = action(id).and_then(|a| a.disabled_reason(state)) {
         return state.show_error(reason);
+    }
+    if let Some(finding) = state.finding_with_key(id).cloned() {
+        navigation::close_findings(state);
+        if step::perform(state, &finding) {
+            return;
+        }
     }
     match id {
         ActionId::Quit | ActionId::Stop if state.is_paste => state.show_error(PASTE_IGNORED),

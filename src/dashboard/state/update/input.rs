@@ -4,7 +4,7 @@ use ratatui::layout::Position;
 use tui_input::{Input, InputRequest};
 
 use super::action::{PASTE_IGNORED, perform, suspend};
-use super::{coach, list, navigation, operation, plan_dialog, replay, snapshot_directory};
+use super::{coach, list, navigation, operation, plan_dialog, replay, snapshot_directory, step};
 use crate::dashboard::state::frame::ClickTarget;
 use crate::dashboard::state::key::MAX_PASTED_CHARS;
 use crate::dashboard::state::overlay::Overlay;
@@ -38,8 +38,13 @@ pub(super) fn on_key(state: &mut State, key: Key) {
         }
         return;
     }
-    if action == Some(ActionId::Open) && matches!(state.overlay, Some(Overlay::Explain { under: None, .. })) {
+    if action == Some(ActionId::Open) && state.is_listing_findings() {
         navigation::open_selected_finding(state);
+    } else if let Some(id) = action
+        && state.is_listing_findings()
+        && state.finding_with_key(id).is_some()
+    {
+        perform(state, id);
     } else if is_explained(state) {
         on_explanation_key(state, key);
     } else if state.overlay.is_some() {
@@ -208,6 +213,7 @@ fn run(state: &mut State, entry: &PaletteEntry) {
                 list::select_member(state, key);
             }
             navigation::open_member(state);
+            step::choose_selected_member(state);
         }
         PaletteEntry::Time(target, typed) => replay::go_to(state, *target, typed),
     }

@@ -31,7 +31,7 @@ pub(super) fn show(state: &mut State, screen: Screen) {
         // These screens compare all members, and `/` filters their rows.
         state.lists.filters.remove(&ListId::Members);
     }
-    if screen == Screen::Host && state.screen != screen {
+    if screen == Screen::Host {
         select_local_member(state);
     }
     state.screen = screen;
@@ -191,6 +191,15 @@ fn move_mark(state: &mut State, rows: i16) {
 pub(super) fn explain(state: &mut State) {
     let under = state.overlay.take().map(Box::new);
     state.overlay = Some(Overlay::Explain { scroll: 0, under });
+}
+
+/// Closes the window with all findings, if it is open. It can be the evidence of a finding.
+pub(super) fn close_findings(state: &mut State) {
+    if !state.is_listing_findings() {
+        return;
+    }
+    state.overlay = None;
+    state.charts.evidence.take_if(|shown| shown.finding.shown_pane() == Pane::Explanation);
 }
 
 /// Shows the worst finding, or the one after that on screen.

@@ -4,7 +4,7 @@ use itertools::Itertools;
 use jiff::Timestamp;
 use ratatui::layout::Rect;
 
-use super::worst_finding::explained_finding;
+use crate::dashboard::state::queries::header_finding::explained_finding;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::style::{MUTED, Mark, PLAIN};
 use crate::dashboard::ui::surface::Surface;

@@ -20,7 +20,8 @@ use ratatui::layout::{Layout, Margin, Rect};
 
 use super::no_cluster;
 use super::operation::summary;
-use super::worst_finding::{self, explained_finding};
+use super::worst_finding;
+use crate::dashboard::state::queries::header_finding::{explained_finding, worst_problem};
 use crate::dashboard::state::queries::watched_run::WatchedRun;
 use crate::dashboard::state::update::AGE_STEP;
 use crate::dashboard::state::{DashboardMode, Screen, State};
@@ -118,7 +119,7 @@ fn finding_during_operation(state: &State) -> Option<&Finding> {
     if state.screen == Screen::Overview || operation.plan.request.is_member_operation() {
         return None;
     }
-    let finding = worst_finding::worst_problem(state)?;
+    let finding = worst_problem(state)?;
     if finding.severity != Severity::Critical || matches!(finding.kind, FindingKind::Alarm(_)) {
         return None;
     }

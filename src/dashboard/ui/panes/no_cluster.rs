@@ -52,7 +52,8 @@ fn finding_lines(state: &State, finding: &Finding, columns: u16) -> Vec<StyledLi
     // The later steps are about an etcd that the user expects at this address.
     let count = if state.shown.view.lacks_local_etcd { 1 } else { usize::MAX };
     for (number, step) in next.steps().iter().take(count).enumerate() {
-        let text = step.print(Reader::Dashboard { key: action_key.as_deref() }, &connection(state));
+        let key = if step.action() == next.action() { action_key.as_deref() } else { None };
+        let text = step.print(Reader::Dashboard { key }, &connection(state));
         let label = if number == 0 { "  next  " } else { "  then  " };
         lines.extend(hang(muted(label), render(state, &text), columns));
     }

@@ -9,8 +9,8 @@ use ratatui::layout::Constraint::Fill;
 use ratatui::layout::{Layout, Rect};
 
 use crate::dashboard::state::State;
+use crate::dashboard::state::queries::header_finding::worst_problem;
 use crate::dashboard::ui::panes::charts::{MemberChart, draw_member};
-use crate::dashboard::ui::panes::worst_finding::worst_problem;
 use crate::dashboard::ui::style::{Mark, NEUTRAL};
 use crate::dashboard::ui::surface::{Surface, text_columns, title};
 use crate::dashboard::ui::text::lines::{StyledLine, bold, join_fitting, muted, spans, wrap};

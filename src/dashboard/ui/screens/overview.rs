@@ -5,10 +5,10 @@ use ratatui::layout::Constraint::{Fill, Length};
 use ratatui::layout::Rect;
 
 use crate::dashboard::state::State;
+use crate::dashboard::state::queries::header_finding::{explained_finding, worst_problem};
 use crate::dashboard::state::queries::operation_progress::{OperationProgress, shown_defragmentations};
 use crate::dashboard::ui::panes::consensus::{RAFT_ROWS, draw_alarms, draw_raft};
 use crate::dashboard::ui::panes::operation::{self, summary};
-use crate::dashboard::ui::panes::worst_finding::{explained_finding, worst_problem};
 use crate::dashboard::ui::panes::{charts, findings, members, no_cluster, recovery_plan, storage};
 use crate::dashboard::ui::style::Mark;
 use crate::dashboard::ui::surface::{Surface, text_columns, title};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ratatui::layout::Rect;
 
-use crate::dashboard::state::{ActionId, State};
+use crate::dashboard::state::{ActionId, Screen, State};
 use crate::dashboard::ui::panes::charts::{MemberChart, draw_member};
 use crate::dashboard::ui::surface::{Surface, title};
 use crate::dashboard::ui::text::keys::key;
@@ -72,7 +72,7 @@ fn advice(state: &State, m: &MemberView) -> StyledLine {
             " This host has ",
             name(state, local, 30),
             ": press ",
-            key(state.keymap.first(ActionId::NextMember)),
+            key(state.keymap.first(ActionId::Show(Screen::Host))),
             "."
         ]
     });
