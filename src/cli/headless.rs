@@ -12,6 +12,8 @@ mod plan_text;
 pub mod prepare;
 mod progress;
 pub mod report;
+#[cfg(test)]
+mod tests;
 pub mod text;
 
 use std::time::Duration;

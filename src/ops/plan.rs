@@ -171,6 +171,13 @@ pub struct Plan {
     pub title: Sentence,
     /// What it does to the cluster, one sentence each.
     pub consequences: Vec<Sentence>,
+    /// The consequences that say where the data is. Each text of the plan has them, also a refusal.
+    /// No file stores them twice.
+    #[serde(skip)]
+    pub data_consequences: Vec<Sentence>,
+    /// The consequences that are rows of a table of copies.
+    #[serde(skip)]
+    pub copy_rows: Vec<Sentence>,
     pub steps: Vec<Step>,
     /// How the user starts a new member after it was added, line by line.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

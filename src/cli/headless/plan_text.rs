@@ -8,7 +8,6 @@ use crate::cli::output::{TextReport, Tone};
 use crate::model::{ClusterView, Sentence, sentence};
 use crate::ops::plan::effect::PlanEffect;
 use crate::ops::plan::{Plan, Step, StepAction};
-use crate::ops::table::properties::Scope;
 
 /// What the text of a plan needs besides the plan.
 #[derive(Clone, Debug, Default)]
@@ -48,6 +47,7 @@ impl PlanText {
         let mut report = self.title(plan);
         if plan.changes_cluster() {
             add_sentences(&mut report, "effect", &self.describe_effect(plan));
+            add_backup(&mut report, plan);
         }
         add_warnings(&mut report, &plan.checks);
         report
@@ -59,15 +59,15 @@ impl PlanText {
             return self.whole(plan);
         }
         let mut report = self.title(plan);
-        // The user now removes the member by hand, or repairs it. Both can lose its data.
-        if plan.request.is_member_operation() {
-            if plan.steps.is_empty() {
-                add_sentences(&mut report, "note", &plan.consequences);
-                add_warnings(&mut report, &plan.checks);
-            } else {
-                add_sentences(&mut report, "", plan.consequences.iter().filter(|text| is_table_row(text)));
-            }
+        if plan.can_lose_data() {
+            let mut effect = [self.effect.summary.as_slice(), &plan.describe_data()].concat();
+            effect.extend(plan.describe_risk().map(as_sentence));
+            add_sentences(&mut report, "effect", &effect);
+            add_backup(&mut report, plan);
+        } else {
+            add_sentences(&mut report, "note", &plan.describe_data());
         }
+        add_warnings(&mut report, &plan.checks);
         report
     }
 
@@ -101,14 +101,10 @@ impl PlanText {
         let mut sentences = if self.is_explained {
             plan.consequences.clone()
         } else {
-            [self.effect.summary.as_slice(), &self.effect.remarks].concat()
+            [self.effect.summary.as_slice(), &plan.describe_data(), &self.effect.remarks].concat()
         };
-        // The summary of a plan that frees space already says what cannot be undone.
-        if let Some(reason) = &plan.confirm_reason
-            && (self.is_explained || plan.request.properties().scope != Scope::Space)
-        {
-            sentences.push(reason.clone().capitalized().with("."));
-        }
+        let reason = if self.is_explained { plan.confirm_reason.as_ref() } else { plan.describe_risk() };
+        sentences.extend(reason.map(as_sentence));
         sentences.retain(|text| !text.is_empty());
         sentences
     }
@@ -143,6 +139,17 @@ pub(super) fn step_row<'a>(
     let alike = steps.into_iter().filter(|other| other.action.kind() == step.action.kind());
     let padding = " ".repeat(alike.map(width).max().unwrap_or(0).saturating_sub(width(step)));
     cells.into_iter().fold(step.title.clone().with(padding), |row, cell| row.with("  ").with(cell))
+}
+
+fn as_sentence(clause: &Sentence) -> Sentence {
+    clause.clone().capitalized().with(".")
+}
+
+/// For a text without the list of steps.
+fn add_backup(report: &mut TextReport, plan: &Plan) {
+    if let Some(directory) = plan.backup_directory() {
+        report.more(format!("The plan first saves a snapshot into {}.", directory.display()));
+    }
 }
 
 /// The rows of a table of copies start with a space.
@@ -198,11 +205,14 @@ mod tests {
     }
 
     #[test]
-    fn refused_plan_has_no_steps_and_no_effect() {
+    fn refused_defragmentation_has_no_steps_and_no_effect() {
         let view = with_state(healthy(3), 1, MemberState::Refused, "");
         let plan = defrag_plan(&view, &request());
         assert!(plan.refusal().is_some() && !plan.steps.is_empty());
         let text = PlanText::new(&plan, &view, None, false).before_refusal(&plan);
-        assert_eq!(text.render(TERMINAL), format!("{}\n", plan.title));
+        let mut expected = TextReport::default();
+        expected.title(&plan.title);
+        add_warnings(&mut expected, &plan.checks);
+        assert_eq!(text, expected);
     }
 }

@@ -33,6 +33,7 @@ mod lists;
 mod live_changes;
 mod operation;
 mod overview;
+mod plan_warnings;
 mod replay;
 mod sizes;
 mod snapshot_directory;

@@ -155,6 +155,8 @@ impl<'a> PlanBuilder<'a> {
             endpoints: input.endpoints.clone(),
             title: Sentence::default(),
             consequences: Vec::new(),
+            data_consequences: Vec::new(),
+            copy_rows: Vec::new(),
             steps: Vec::new(),
             instructions: Vec::new(),
             skipped: Vec::new(),
@@ -240,6 +242,12 @@ impl<'a> PlanBuilder<'a> {
 
     pub fn add_consequence(&mut self, consequence: impl Into<Sentence>) {
         self.plan.consequences.push(consequence.into());
+    }
+
+    /// See [`Plan::data_consequences`].
+    pub fn add_data_consequence(&mut self, consequence: Sentence) {
+        self.plan.data_consequences.push(consequence.clone());
+        self.add_consequence(consequence);
     }
 
     pub fn step(&mut self, action: StepAction, title: impl Into<Sentence>, etcdctl: String) {

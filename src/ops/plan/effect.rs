@@ -1,5 +1,7 @@
 //! The effect of a plan in a few sentences, for the dialog of the dashboard and for the command line.
 
+use std::path::Path;
+
 use itertools::Itertools;
 
 use super::{Plan, PlanRequest, StepAction};
@@ -9,12 +11,14 @@ use crate::model::{Bytes, ClusterView, Sentence, sentence};
 use crate::ops::operations::compact::count_removed;
 use crate::ops::operations::defrag::leader::describe_leader_effect;
 use crate::ops::table::StepKind;
+use crate::ops::table::properties::Scope;
 
 /// What a plan does to the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PlanEffect {
     pub summary: Vec<Sentence>,
-    /// The consequences that `summary` does not cover. A dialog has them only in its details.
+    /// The consequences that are neither in `summary` nor in [`Plan::describe_data`].
+    /// A dialog has them only in its details.
     pub remarks: Vec<Sentence>,
 }
 
@@ -30,10 +34,38 @@ impl Plan {
             effect.remarks.extend(describe_leader_effect(self, view).map(Sentence::from));
             return effect;
         }
-        let (first, rest) = consequences.split_at(consequences.len().min(2));
-        effect.summary.push(Sentence::join(first, " "));
-        effect.remarks = rest.to_vec();
+        let data = self.describe_data();
+        let mut others = consequences.iter().filter(|text| !data.contains(text));
+        effect.summary.push(Sentence::join(others.by_ref().take(2), " "));
+        effect.remarks = others.cloned().collect();
         effect
+    }
+
+    /// Returns where the old data stays, and which copies it has.
+    pub fn describe_data(&self) -> Vec<Sentence> {
+        [self.data_consequences.as_slice(), &self.copy_rows].concat()
+    }
+
+    /// Returns whether it can lose data or a member. A refusal then shows the effect too, because the user
+    /// may do the same with another tool.
+    pub fn can_lose_data(&self) -> bool {
+        self.has_step(StepKind::Compact) || self.describe_risk().is_some()
+    }
+
+    /// Returns why the name must be typed. The summary of a plan that frees space already says that.
+    pub fn describe_risk(&self) -> Option<&Sentence> {
+        if self.request.properties().scope == Scope::Space {
+            return None;
+        }
+        self.confirm_reason.as_ref()
+    }
+
+    /// Returns the directory of the snapshot that keeps what the later steps remove.
+    pub fn backup_directory(&self) -> Option<&Path> {
+        match &self.steps.first()?.action {
+            StepAction::Snapshot { file, .. } if self.can_lose_data() => file.parent(),
+            _ => None,
+        }
     }
 
     /// Returns `None` if the consequences are short enough.

@@ -1,4 +1,4 @@
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use itertools::Itertools;
@@ -13,14 +13,14 @@ use crate::cli::output::{StreamStyle, TextReport};
 use crate::dashboard::state::Keymap;
 use crate::diagnose::{Diagnoser, Finding, FindingKind, OutageRole, RuleId, Sources};
 use crate::model::{ClusterEvidence, ConnectionFlags, Severity, Verdict, VerdictKind};
-use crate::recording::{Cursor, Recording, RecordingEntry};
+use crate::testing::recorded::{NAMES, STATES, recorded_states, recorded_views};
 use crate::testing::{cluster_without_findings, free_disk, host_usage, with_host, with_names};
 
-const STATES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/states");
+mod short_text;
+
 /// The prompt of the shell takes the last row of 24.
 const VISIBLE_ROWS: usize = 23;
 const TERMINAL: StreamStyle = StreamStyle { width: Some(80), has_color: false };
-const NAMES: [&str; 4] = ["ip-10-0-12-141", "ip-10-0-88-17", "ip-10-0-47-203", "ip-10-0-63-118"];
 
 fn report<'k>(keys: &'k Keymap, views: &[Arc<ClusterEvidence>]) -> DiagnosisReport<'k> {
     let mut diagnoser = Diagnoser::default();
@@ -35,19 +35,6 @@ fn report<'k>(keys: &'k Keymap, views: &[Arc<ClusterEvidence>]) -> DiagnosisRepo
     report
 }
 
-fn recorded_views(file: &Path) -> Vec<Arc<ClusterEvidence>> {
-    let recording = Recording::open(file).unwrap();
-    let mut cursor = Cursor::default();
-    let mut views = Vec::new();
-    while let Some((_, entry)) = cursor.next(&recording) {
-        if let RecordingEntry::View(view) = entry {
-            let names = &NAMES[..view.members.len()];
-            views.push(Arc::new(with_names(Arc::unwrap_or_clone(view), names)));
-        }
-    }
-    views
-}
-
 fn render(report: &DiagnosisReport<'_>, explain: bool) -> String {
     report.text(explain, TERMINAL.width).render(TERMINAL)
 }
@@ -55,11 +42,6 @@ fn render(report: &DiagnosisReport<'_>, explain: bool) -> String {
 /// The terminal itself breaks a long command.
 fn screen_rows(text: &str) -> usize {
     text.lines().map(|line| line.chars().count().div_ceil(80).max(1)).sum()
-}
-
-fn recorded_states() -> impl Iterator<Item = PathBuf> {
-    let list = |directory: &Path| std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-    list(Path::new(STATES)).filter(|path| path.is_dir()).flat_map(move |version| list(&version))
 }
 
 #[test]

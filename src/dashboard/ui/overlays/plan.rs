@@ -1,8 +1,5 @@
 //! The dialog of a plan: its effect, steps, options, checks, and the name that confirms it.
 
-use std::ops::Range;
-
-use itertools::Itertools;
 use ratatui::layout::Rect;
 
 use super::plan_details::wrap_step;
@@ -24,45 +21,67 @@ use crate::model::units::{age, thousands, time_between};
 use crate::model::{Sentence, sentence};
 use crate::ops::dispatch::dialog_title;
 use crate::ops::operations::defrag::leader::should_move_first;
-use crate::ops::plan::{CheckResult, PlanRequest, VerifyLevel};
+use crate::ops::plan::conditions::Refusal;
+use crate::ops::plan::{CheckResult, PlanRequest, PreflightCheck, VerifyLevel};
 use crate::ops::table::properties::Scope;
 
 const LABEL_WIDTH: u16 = 11;
 
 // The parts of the dialog, from the top.
 const EFFECT: usize = 0;
-const STEPS: usize = 1;
-const OPTIONS: usize = 2;
-const CHECKS: usize = 3;
-const NAME: usize = 4;
-const KEYS: usize = 5;
+const COPIES: usize = 1;
+const STEPS: usize = 2;
+const OPTIONS: usize = 3;
+const CHECKS: usize = 4;
+const NAME: usize = 5;
+const KEYS: usize = 6;
 
-/// Draws the dialog as high as its contents.
-/// On a small terminal it leaves out empty rows first, then the details of warnings, then steps, and then checks.
+/// How much of the checks the dialog shows.
+#[derive(Clone, Copy)]
+struct CheckDetail {
+    /// The number of texts and commands in the next steps of the checks that block.
+    max_steps: usize,
+    /// A warning loses its details to fit into this width.
+    warning_columns: usize,
+}
+
+/// Draws the dialog as high as its contents. A small terminal lacks these, in this order:
+///
+/// 1. empty rows
+/// 2. the details of warnings, if the plan only frees space
+/// 3. the steps of the plan, and then the table of copies
+/// 4. the next steps of a refusal
+/// 5. the end of the checks, and then the end of the effect
 pub fn draw(state: &State, body: Rect, surface: &mut Surface, dialog: &PlanDialog) {
     let columns = dialog_columns(body);
-    let mut parts: [Vec<StyledLine>; 6] = Default::default();
+    let mut parts: [Vec<StyledLine>; 7] = Default::default();
     parts[EFFECT] =
         effect(state, dialog).iter().flat_map(|text| wrap(render(state, text), columns)).collect();
     parts[OPTIONS] = option_rows(state, dialog, columns);
-    parts[NAME].extend(
-        dialog
-            .needs_name()
-            .then(|| name_prompt(&dialog.confirmation, dialog.focus == PlanField::Name, columns)),
-    );
+    if dialog.needs_name() {
+        parts[NAME].push(name_prompt(&dialog.confirmation, dialog.focus == PlanField::Name, columns));
+    }
     parts[KEYS] = vec![keys(state, dialog)];
-    let mut next_steps = Vec::new();
+    let max_height = usize::from(body.bottom());
     // An empty field is no mistake of the user, so the plan appears when the form is filled in.
     if dialog.empty_field().is_none() {
+        let max_steps = refusals(dialog).map(|refusal| refusal.step_rows().len()).sum();
+        let mut detail = CheckDetail { max_steps, warning_columns: usize::MAX };
+        parts[COPIES] = copy_rows(state, dialog, columns);
         parts[STEPS] = step_rows(state, dialog, columns);
-        (parts[CHECKS], next_steps) = check_rows(state, dialog, columns);
-        let rows = |max_columns| {
-            let texts = warnings(dialog).into_iter().map(|text| render(state, &text.shorten(max_columns)));
-            texts.flat_map(|text| marked_rows(Mark::Warning, text, columns)).collect_vec()
-        };
-        let is_short = needed_rows(&parts) + rows(usize::MAX).len() > body.bottom().into();
-        parts[CHECKS].extend(rows(if is_short { columns.saturating_sub(2).into() } else { usize::MAX }));
+        parts[CHECKS] = check_rows(state, dialog, columns, detail);
+        if needed_rows(&parts) > max_height && dialog.request.properties().scope == Scope::Space {
+            detail.warning_columns = columns.saturating_sub(2).into();
+            parts[CHECKS] = check_rows(state, dialog, columns, detail);
+        }
+        cut_steps_and_copies(&mut parts, max_height);
+        while needed_rows(&parts) > max_height && detail.max_steps > 0 {
+            detail.max_steps -= 1;
+            parts[CHECKS] = check_rows(state, dialog, columns, detail);
+        }
     }
+    cut_part(&mut parts, CHECKS, max_height);
+    cut_part(&mut parts, EFFECT, max_height);
 
     // A high dialog leaves only the verdict above it, and the row for messages below it.
     let area = if needed_rows(&parts) + 2 <= body.height.into() {
@@ -70,20 +89,6 @@ pub fn draw(state: &State, body: Rect, surface: &mut Surface, dialog: &PlanDialo
     } else {
         Rect { y: 1, height: body.bottom(), ..body }
     };
-    for part in [STEPS, CHECKS, EFFECT] {
-        let excess = needed_rows(&parts).saturating_sub(area.height.into());
-        if excess > 0 && parts[part].len() > 1 {
-            let mut kept = parts[part].len().saturating_sub(excess + 1);
-            // The start of a command is not shown without its end.
-            if part == CHECKS
-                && let Some(step) = next_steps.iter().find(|rows| rows.contains(&kept))
-            {
-                kept = step.start;
-            }
-            let hidden = parts[part].drain(kept..).count();
-            parts[part].push(styled(format!("  {}: f1 shows all", count(hidden, "more row")), WARNING));
-        }
-    }
     let mut gaps = usize::from(area.height).saturating_sub(needed_rows(&parts));
     let mut rows = Vec::new();
     for part in parts.into_iter().filter(|part| !part.is_empty()) {
@@ -101,49 +106,91 @@ fn needed_rows(parts: &[Vec<StyledLine>]) -> usize {
     parts.iter().map(Vec::len).sum::<usize>() + 2
 }
 
+/// Removes rows from the end of a part until the dialog fits, and says so.
+fn cut_part(parts: &mut [Vec<StyledLine>], part: usize, max_height: usize) {
+    let excess = needed_rows(parts).saturating_sub(max_height);
+    let rows = &mut parts[part];
+    if excess > 0 && rows.len() > 1 {
+        let kept = rows.len().saturating_sub(excess + 1);
+        let hidden = rows.drain(kept..).count();
+        rows.push(more_rows(hidden));
+    }
+}
+
+/// The table of copies is shown whole or not at all, because a part of it cannot be compared.
+fn cut_steps_and_copies(parts: &mut [Vec<StyledLine>], max_height: usize) {
+    let hidden = parts[COPIES].len() + parts[STEPS].len();
+    cut_part(parts, STEPS, max_height);
+    if needed_rows(parts) > max_height && !parts[COPIES].is_empty() {
+        parts[COPIES].clear();
+        parts[STEPS] = vec![more_rows(hidden)];
+    }
+}
+
+fn more_rows(hidden: usize) -> StyledLine {
+    styled(format!("  {}: f1 shows all", count(hidden, "more row")), WARNING)
+}
+
 /// Describes the effect in a few sentences. The details have all consequences.
 fn effect(state: &State, dialog: &PlanDialog) -> Vec<Sentence> {
     let plan = &dialog.plan;
     if plan.steps.is_empty() && dialog.empty_field().is_none() {
-        return Vec::new();
+        return plan.data_consequences.clone();
     }
-    plan.effect(&dialog.evidence.view, &state.keymap.first(ActionId::RollingDefrag)).summary
+    let effect = plan.effect(&dialog.evidence.view, &state.keymap.first(ActionId::RollingDefrag));
+    [effect.summary.as_slice(), &plan.data_consequences].concat()
 }
 
-/// Returns the rows of the checks that pass or block, and the range of each text or command of a next step.
-fn check_rows(state: &State, dialog: &PlanDialog, columns: u16) -> (Vec<StyledLine>, Vec<Range<usize>>) {
-    let checks = &dialog.plan.checks;
+fn copy_rows(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine> {
     let mut rows = Vec::new();
-    let mut next_steps = Vec::new();
-    let passed = checks.iter().filter(|c| c.result == CheckResult::Pass).count();
+    for row in dialog.plan.copy_rows.iter().map(|text| render(state, text)) {
+        // Wrapping would remove the spaces before a column.
+        rows.extend(if width(&row) <= columns { vec![row] } else { wrap(row, columns) });
+    }
+    rows
+}
+
+fn refusals(dialog: &PlanDialog) -> impl Iterator<Item = Refusal> {
+    dialog.plan.checks.iter().filter(|c| c.result == CheckResult::Block).map(PreflightCheck::message)
+}
+
+/// Returns the number of passed checks or the checks that block, and then the warnings.
+fn check_rows(state: &State, dialog: &PlanDialog, columns: u16, detail: CheckDetail) -> Vec<StyledLine> {
+    let plan = &dialog.plan;
+    let mut rows = Vec::new();
+    let passed = plan.checks.iter().filter(|c| c.result == CheckResult::Pass).count();
     if dialog.can_start() && passed > 0 {
         let since = time_between(dialog.evidence.view.at, state.shown.data_time);
         let when = (since.as_secs() >= 60).then(|| format!(" {} ago", age(since)));
         rows.push(marked(Mark::Done, spans![count(passed, "check"), " passed", when]));
     }
-    for check in checks.iter().filter(|c| c.result == CheckResult::Block) {
-        let refusal = check.message();
-        rows.extend(marked_rows(
-            Mark::Critical,
-            render(state, &sentence!("blocked: {}", refusal.first_line())),
-            columns,
-        ));
-        for step in refusal.step_rows() {
-            let start = rows.len();
-            rows.extend(wrap_step(&step, columns));
-            next_steps.push(start..rows.len());
+    let mut steps_left = detail.max_steps;
+    let mut hidden = 0;
+    for refusal in refusals(dialog) {
+        let reason = render(state, &sentence!("blocked: {}", refusal.first_line()));
+        rows.extend(marked_rows(Mark::Critical, reason, columns));
+        // The start of a command is not shown without its end.
+        for step in refusal.step_rows().iter().map(|step| wrap_step(step, columns)) {
+            if steps_left == 0 {
+                hidden += step.len();
+            } else {
+                steps_left -= 1;
+                rows.extend(step);
+            }
         }
     }
-    (rows, next_steps)
-}
-
-fn warnings(dialog: &PlanDialog) -> Vec<&Sentence> {
-    let plan = &dialog.plan;
-    // The effect and the options of a plan that frees space already give the reason for the name.
-    let needs_reason = dialog.can_start() && plan.request.properties().scope != Scope::Space;
-    let reason = if needs_reason { plan.confirm_reason.as_ref() } else { None };
+    if hidden > 0 {
+        rows.push(more_rows(hidden));
+    }
     let warnings = plan.checks.iter().filter(|c| c.result == CheckResult::Warn).map(|c| &c.line);
-    reason.into_iter().chain(warnings).collect()
+    for text in plan.describe_risk().into_iter().chain(warnings) {
+        rows.extend(marked_rows(
+            Mark::Warning,
+            render(state, &text.shorten(detail.warning_columns)),
+            columns,
+        ));
+    }
+    rows
 }
 
 fn marked_rows(mark: Mark, text: StyledLine, columns: u16) -> Vec<StyledLine> {
@@ -315,6 +362,11 @@ fn leader_hint(dialog: &PlanDialog) -> &'static str {
 
 fn snapshot_hint(dialog: &PlanDialog) -> String {
     let evidence = &dialog.evidence;
+    if let Some(directory) = dialog.plan.backup_directory()
+        && matches!(dialog.request, PlanRequest::Delete(_))
+    {
+        return format!("into {}", printable(&directory.to_string_lossy()));
+    }
     match (&evidence.snapshot_space, evidence.last_snapshot) {
         (Some(Err(_)), _) => "its directory cannot be written".into(),
         _ if !dialog.can_save_snapshot => "the disk has too little space".into(),

@@ -319,6 +319,7 @@ fn recovery_steps_have_the_same_numbers_on_overview_and_dialog() {
 #[test]
 fn plan_of_a_deletion_shows_a_long_prefix_and_its_warnings() {
     let mut s = state(&[aws_cluster(3), no_space()]);
+    s.session.snapshot_path = "/var/lib/etcdtop".into();
     let request = delete_request(
         b"/registry/aquasecurity.github.io/vulnerabilityreports/payments-production/replicaset-",
     );

@@ -8,7 +8,7 @@ use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::RuleId;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::host::settings::is_true;
-use crate::model::{ClusterView, MemberView, Severity, sentence};
+use crate::model::{MemberView, Severity, sentence};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::NotDurable,
@@ -17,6 +17,7 @@ pub const RULES: &[Rule] = &[Rule {
         can lose such writes. If a majority loses them, they are gone.",
     past: Past::OfMembers("did not keep writes on disk"),
     find: not_durable,
+    has_restart_that_can_wait: |_, _| true,
     ..Rule::DEFAULT
 }];
 
@@ -47,18 +48,17 @@ fn not_durable(input: &Evidence<'_>, found: &mut FindingCollector) {
         return;
     }
     if etcd.settings.settings.get(NO_FSYNC.setting).is_some_and(is_true) {
-        report(view, m, &NO_FSYNC, found);
+        report(m, &NO_FSYNC, found);
     }
     let file_system = view.data_disk(m).and_then(|disk| disk.file_system.as_ref());
     if file_system.is_some_and(|name| name.raw() == "tmpfs") {
-        report(view, m, &DATA_ON_TMPFS, found);
+        report(m, &DATA_ON_TMPFS, found);
     }
 }
 
-fn report(view: &ClusterView, m: &MemberView, risk: &DurabilityRisk, found: &mut FindingCollector) {
+fn report(m: &MemberView, risk: &DurabilityRisk, found: &mut FindingCollector) {
     let next = Change::new(risk.remedy).only_if("unless this cluster is for tests");
     let finding = found.add(Severity::Note, m.id, sentence!("{} {}", m, risk.problem), next);
     finding.key.subject = Some(risk.setting.into());
     finding.settings.push(risk.setting.into());
-    finding.can_wait = view.members.iter().any(|m| !m.state.is_healthy());
 }

@@ -254,7 +254,7 @@ impl<'a> PlanBuilder<'a> {
             let reason = reason.with(", so the quorum could be lost during a defragmentation");
             self.block(reason, diagnose(view).then(repair));
         } else if view.tolerated_failures() == Some(0) {
-            self.warn(reason.with_detail("; ", "if another member fails now, the quorum is lost"));
+            self.warn(reason.with("; if another member fails now, the quorum is lost"));
         } else {
             self.warn(
                 reason.with_detail("; ", "the others keep the quorum while one of them is defragmented"),

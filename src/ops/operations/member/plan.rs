@@ -87,7 +87,7 @@ impl PlanBuilder<'_> {
         if view.responding().all(|m| m.id != Some(member))
             && let Some(newest) = view.describe_newest_member()
         {
-            self.add_consequence(sentence!("The best copy: {}.", newest));
+            self.add_data_consequence(sentence!("The best copy: {}.", newest));
         }
         if let Some(m) = listed(view, member) {
             self.check_old_member(m);
@@ -284,11 +284,11 @@ impl MemberPlanner<'_, '_> {
         if let Some(warning) = removal_warning(m) {
             builder.warn(warning);
         }
+        builder.add_data_consequence(sentence!("The data directory of {} stays on its host.", m));
         builder.check_old_member(m);
         if m.is_voter() && self.expected.voter_count() == 1 && !builder.has_new_snapshot() {
             builder.warn("one voter is left, with the only copy of the data: save a snapshot first");
         }
-        builder.add_consequence(sentence!("The data directory of {} stays on its host.", m));
         if m.state.is_responding() {
             let voters = self.expected.voters();
             let endpoints = voters.filter_map(|m| m.endpoint.as_ref()).join(",");

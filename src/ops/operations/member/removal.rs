@@ -28,7 +28,11 @@ use crate::ops::plan::conditions::Refusal;
 
 impl PlanBuilder<'_> {
     fn show_copies(&mut self, rows: &[CopyRow]) {
-        self.plan.consequences.splice(..0, format_copies(rows, true).iter().map(|line| sentence!(" {line}")));
+        for line in format_copies(rows, true) {
+            let row = sentence!(" {line}");
+            self.plan.copy_rows.push(row.clone());
+            self.add_consequence(row);
+        }
     }
 
     fn warn_of_own_writes(&mut self, m: &MemberView, next: NextStep) {
