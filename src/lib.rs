@@ -37,6 +37,8 @@ mod os;
 pub mod poll;
 pub mod prometheus;
 pub mod protobuf;
+#[cfg(test)]
+pub(crate) mod recorded_states;
 pub mod recording;
 mod resolver;
 pub mod sandbox;

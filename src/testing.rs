@@ -38,8 +38,6 @@ use crate::snapshot::{
 
 pub(crate) use crate::host::sample_log;
 
-pub(crate) mod recorded;
-
 const CLUSTER_ID: u64 = 0xcdf8_1819_4e3a_8c32;
 
 /// The time of all test views: 2027-01-15 08:00 UTC.

@@ -8,7 +8,7 @@ use super::text::add_warnings;
 use crate::cli::output::{StreamStyle, TextReport};
 use crate::ops::Plan;
 use crate::ops::plan::planner;
-use crate::testing::recorded::{all_requests, losses, plan_inputs, recorded_states};
+use crate::recorded_states::{all_requests, losses, plan_inputs, recorded_states};
 
 fn render(report: &TextReport) -> String {
     report.render(StreamStyle::default()).to_lowercase()

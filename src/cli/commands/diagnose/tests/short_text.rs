@@ -10,7 +10,7 @@ use crate::dashboard::state::Keymap;
 use crate::diagnose::{Finding, FindingKind, RuleId};
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::{MemberState, Severity};
-use crate::testing::recorded::{recorded_states, recorded_views};
+use crate::recorded_states::{recorded_states, recorded_views};
 use crate::testing::{cluster_without_findings, with_host, with_state};
 
 /// Returns what the short report must say about a finding.

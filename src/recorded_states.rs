@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::{delete_request, replace_request, with_names};
 use crate::diagnose::Diagnoser;
 use crate::model::{AlarmKind, ClusterEvidence, ClusterView, MemberView, Sentence};
 use crate::ops::operations::delete::{DeleteRequest, DeleteTarget};
@@ -14,6 +13,7 @@ use crate::ops::plan::{DefragOptions, KeepRevisions, VerifyLevel};
 use crate::ops::table::StepKind;
 use crate::ops::{Plan, PlanRequest};
 use crate::recording::{Cursor, Recording, RecordingEntry};
+use crate::testing::{delete_request, replace_request, with_names};
 
 pub(crate) const STATES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/states");
 pub(crate) const NAMES: [&str; 4] = ["ip-10-0-12-141", "ip-10-0-88-17", "ip-10-0-47-203", "ip-10-0-63-118"];
