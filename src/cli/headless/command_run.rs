@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 
 use super::old_snapshots::OldSnapshots;
+use super::plan_layout::PlanForm;
 use super::plan_text::PlanText;
 use super::report::{self, RunReport, RunResult};
 use super::text::{add_further_blocks, add_perf, add_rows};
@@ -226,7 +227,7 @@ impl CommandRun {
         };
         let blocked = self.blocked_plan();
         if let Some(plan) = blocked {
-            text = self.plan_text.before_refusal(plan);
+            text = self.plan_text.format(plan, PlanForm::Refused);
         }
         add_message(&mut text, Tone::Critical, label, &message);
         if let Some(plan) = blocked {
@@ -240,7 +241,7 @@ impl CommandRun {
     }
 
     pub(super) fn format_plan(&self, plan: &Plan) -> TextReport {
-        let mut text = self.plan_text.whole(plan);
+        let mut text = self.plan_text.format(plan, PlanForm::Whole);
         text.append(self.old_snapshots.describe());
         text
     }

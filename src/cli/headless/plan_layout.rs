@@ -31,6 +31,8 @@ pub struct PlanLayout<'a> {
     pub loss: Vec<Sentence>,
     /// The rest of the effect.
     pub effect: Vec<Sentence>,
+    /// What the user must do during the run.
+    pub guide: TextReport,
     pub checks: &'a [PreflightCheck],
     /// What the user must do after the run. Its commands have their flags.
     pub by_hand: NextStep,
@@ -50,8 +52,9 @@ impl PlanLayout<'_> {
         if is_whole || form == PlanForm::Started {
             effect.extend(self.effect);
         }
-        add_rows(&mut text, "effect", effect);
+        add_rows(&mut text, "effect", effect.into_iter().filter(|text| !text.is_empty()));
         if is_whole {
+            text.append(self.guide);
             add_passed_checks(&mut text, self.checks, is_explained);
         }
         add_warnings(&mut text, self.checks);

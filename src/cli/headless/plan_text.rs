@@ -1,9 +1,10 @@
-//! A plan as text.
+//! The parts of a plan of the engine, as text.
 
 use itertools::Itertools;
 use unicode_width::UnicodeWidthStr;
 
-use super::text::{add_checks, add_guide, add_rows, add_warnings};
+use super::plan_layout::{PlanForm, PlanLayout};
+use super::text::{add_guide, add_rows};
 use crate::cli::output::{TextReport, Tone};
 use crate::model::{ClusterView, Sentence, sentence};
 use crate::ops::plan::effect::PlanEffect;
@@ -28,51 +29,35 @@ impl PlanText {
         Self { effect: plan.effect(view, "etcdtop defrag"), installation, is_explained }
     }
 
-    fn title(&self, plan: &Plan) -> TextReport {
+    pub(super) fn format(&self, plan: &Plan, form: PlanForm) -> TextReport {
+        let mut layout = PlanLayout {
+            title: self.title(plan),
+            steps: self.steps(plan),
+            checks: &plan.checks,
+            ..PlanLayout::default()
+        };
+        layout.source.table(plan.copy_rows.iter().map(Sentence::to_string).collect());
+        if self.is_explained {
+            layout.effect =
+                plan.consequences.iter().filter(|text| !plan.copy_rows.contains(text)).cloned().collect();
+            layout.effect.extend(plan.confirm_reason.as_ref().map(as_sentence));
+        } else if form != PlanForm::Started || plan.changes_cluster() {
+            self.add_short_effect(&mut layout, plan, form);
+        }
+        if !plan.instructions.is_empty() && plan.blocking_checks().next().is_none() {
+            layout.guide.row(Tone::Strong, "by hand", "When the member has been added:");
+            add_guide(&mut layout.guide, "", &plan.instructions);
+        }
+        layout.format(form, self.is_explained)
+    }
+
+    fn title(&self, plan: &Plan) -> Sentence {
         let origin = self.installation.iter().chain([&plan.endpoints]).filter(|s| !s.is_empty()).join(", ");
+        if origin.is_empty() { plan.title.clone() } else { sentence!("{} ({origin})", &plan.title) }
+    }
+
+    fn steps(&self, plan: &Plan) -> TextReport {
         let mut report = TextReport::default();
-        if origin.is_empty() {
-            report.title(&plan.title);
-        } else {
-            report.title(sentence!("{} ({origin})", &plan.title));
-        }
-        report
-    }
-
-    /// Returns what stands before a run that a flag has confirmed. The run itself lists the steps.
-    pub(super) fn start(&self, plan: &Plan) -> TextReport {
-        if self.is_explained {
-            return self.whole(plan);
-        }
-        let mut report = self.title(plan);
-        if plan.changes_cluster() {
-            add_sentences(&mut report, "effect", &self.describe_effect(plan));
-            add_backup(&mut report, plan);
-        }
-        add_warnings(&mut report, &plan.checks);
-        report
-    }
-
-    /// Returns what stands before the checks that block the plan.
-    pub(super) fn before_refusal(&self, plan: &Plan) -> TextReport {
-        if self.is_explained {
-            return self.whole(plan);
-        }
-        let mut report = self.title(plan);
-        if plan.can_lose_data() {
-            let mut effect = [self.effect.summary.as_slice(), &plan.describe_data()].concat();
-            effect.extend(plan.describe_risk().map(as_sentence));
-            add_sentences(&mut report, "effect", &effect);
-            add_backup(&mut report, plan);
-        } else {
-            add_sentences(&mut report, "note", &plan.describe_data());
-        }
-        add_warnings(&mut report, &plan.checks);
-        report
-    }
-
-    pub(super) fn whole(&self, plan: &Plan) -> TextReport {
-        let mut report = self.title(plan);
         let mut is_compacted = false;
         for (number, step) in (1..).zip(&plan.steps) {
             let text = step_row(&plan.steps, step, self.forecast(step, is_compacted));
@@ -88,25 +73,21 @@ impl PlanText {
         for text in &plan.missing {
             report.row(Tone::Warning, "not done", text);
         }
-        add_sentences(&mut report, "effect", &self.describe_effect(plan));
-        if !plan.instructions.is_empty() && plan.blocking_checks().next().is_none() {
-            report.row(Tone::Strong, "by hand", "When the member has been added:");
-            add_guide(&mut report, "", &plan.instructions);
-        }
-        add_checks(&mut report, &plan.checks, self.is_explained);
         report
     }
 
-    fn describe_effect(&self, plan: &Plan) -> Vec<Sentence> {
-        let mut sentences = if self.is_explained {
-            plan.consequences.clone()
-        } else {
-            [self.effect.summary.as_slice(), &plan.describe_data(), &self.effect.remarks].concat()
-        };
-        let reason = if self.is_explained { plan.confirm_reason.as_ref() } else { plan.describe_risk() };
-        sentences.extend(reason.map(as_sentence));
-        sentences.retain(|text| !text.is_empty());
-        sentences
+    fn add_short_effect(&self, layout: &mut PlanLayout<'_>, plan: &Plan, form: PlanForm) {
+        let summary = if plan.can_lose_data() { &mut layout.loss } else { &mut layout.effect };
+        summary.extend_from_slice(&self.effect.summary);
+        layout.loss.extend_from_slice(&plan.data_consequences);
+        layout.loss.extend(plan.describe_risk().map(as_sentence));
+        // The whole plan has this directory in its first step.
+        if form != PlanForm::Whole
+            && let Some(directory) = plan.backup_directory()
+        {
+            layout.loss.push(format!("The plan first saves a snapshot into {}.", directory.display()).into());
+        }
+        layout.effect.extend_from_slice(&self.effect.remarks);
     }
 
     /// Returns the cells after the title of a step.
@@ -145,35 +126,10 @@ fn as_sentence(clause: &Sentence) -> Sentence {
     clause.clone().capitalized().with(".")
 }
 
-/// For a text without the list of steps.
-fn add_backup(report: &mut TextReport, plan: &Plan) {
-    if let Some(directory) = plan.backup_directory() {
-        report.more(format!("The plan first saves a snapshot into {}.", directory.display()));
-    }
-}
-
-/// The rows of a table of copies start with a space.
-fn is_table_row(text: &Sentence) -> bool {
-    text.to_string().starts_with(' ')
-}
-
-fn add_sentences<'a>(
-    report: &mut TextReport,
-    mut label: &str,
-    texts: impl IntoIterator<Item = &'a Sentence>,
-) {
-    for text in texts {
-        if is_table_row(text) {
-            report.table(vec![text.to_string()]);
-        } else {
-            report.row(Tone::Quiet, std::mem::take(&mut label), text);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::headless::text::add_warnings;
     use crate::cli::output::StreamStyle;
     use crate::model::MemberState;
     use crate::ops::plan::{CheckResult, DefragOptions, PlanRequest};
@@ -189,7 +145,7 @@ mod tests {
     fn plan_has_steps_effect_checks_and_warnings() {
         let view = healthy(3);
         let plan = Plan { endpoints: "https://127.0.0.1:2379".into(), ..defrag_plan(&view, &request()) };
-        let text = PlanText::new(&plan, &view, Some("kubeadm".into()), false).whole(&plan);
+        let text = PlanText::new(&plan, &view, Some("kubeadm".into()), false).format(&plan, PlanForm::Whole);
         insta::assert_snapshot!(text.render(TERMINAL));
     }
 
@@ -197,7 +153,9 @@ mod tests {
     fn explained_plan_has_each_check_and_consequence_once() {
         let view = healthy(3);
         let plan = defrag_plan(&view, &request());
-        let text = PlanText::new(&plan, &view, None, true).whole(&plan).render(StreamStyle::default());
+        let text = PlanText::new(&plan, &view, None, true)
+            .format(&plan, PlanForm::Whole)
+            .render(StreamStyle::default());
         assert!(plan.checks.iter().any(|check| check.result == CheckResult::Pass));
         for line in plan.checks.iter().map(|check| &check.line).chain(&plan.consequences) {
             assert_eq!(text.matches(&format!("  {line}\n")).count(), 1, "{line} in\n{text}");
@@ -209,7 +167,7 @@ mod tests {
         let view = with_state(healthy(3), 1, MemberState::Refused, "");
         let plan = defrag_plan(&view, &request());
         assert!(plan.refusal().is_some() && !plan.steps.is_empty());
-        let text = PlanText::new(&plan, &view, None, false).before_refusal(&plan);
+        let text = PlanText::new(&plan, &view, None, false).format(&plan, PlanForm::Refused);
         let mut expected = TextReport::default();
         expected.title(&plan.title);
         add_warnings(&mut expected, &plan.checks);

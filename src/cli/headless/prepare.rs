@@ -15,6 +15,7 @@ use super::command_run::{CommandRun, NotStarted};
 use super::confirmation;
 use super::old_snapshots::OldSnapshots;
 use super::other_job::{self, read_history};
+use super::plan_layout::PlanForm;
 use super::plan_text::PlanText;
 use super::report::print_plan_jsonl;
 use super::text::print_warnings;
@@ -111,7 +112,7 @@ pub(super) async fn confirm_plan(
     let confirmed = check_and_confirm(&plan, &view, &mode, command, run).await;
     if !run.is_plan_shown && plan.blocking_checks().next().is_none() {
         if confirmed.is_ok() {
-            run.plan_text.start(&plan).print_on_stderr();
+            run.plan_text.format(&plan, PlanForm::Started).print_on_stderr();
             run.is_plan_shown = true;
         } else if plan.steps.is_empty() || output_format(settings) != OutputFormat::Table {
             // In all other cases, standard output gets the plan with its warnings.

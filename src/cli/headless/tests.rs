@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::mem::discriminant;
 
+use super::plan_layout::PlanForm;
 use super::plan_text::PlanText;
 use super::text::add_warnings;
 use crate::cli::output::{StreamStyle, TextReport};
@@ -17,9 +18,9 @@ fn render(report: &TextReport) -> String {
 /// Returns the text before the refusal, or those of a run with `--yes` and of a dry run.
 fn texts(text: &PlanText, plan: &Plan) -> Vec<String> {
     if plan.refusal().is_some() {
-        return vec![render(&text.before_refusal(plan))];
+        return vec![render(&text.format(plan, PlanForm::Refused))];
     }
-    vec![render(&text.start(plan)), render(&text.whole(plan))]
+    vec![render(&text.format(plan, PlanForm::Started)), render(&text.format(plan, PlanForm::Whole))]
 }
 
 #[test]
@@ -34,7 +35,8 @@ fn short_text_of_each_plan_has_each_warning_and_each_loss() {
                 let mut warnings = TextReport::default();
                 add_warnings(&mut warnings, &plan.checks);
                 let warnings = render(&warnings);
-                let explained = render(&PlanText::new(&plan, &input.view, None, true).whole(&plan));
+                let explained =
+                    render(&PlanText::new(&plan, &input.view, None, true).format(&plan, PlanForm::Whole));
                 assert!(explained.ends_with(&warnings), "{explained}");
                 for short in texts(&PlanText::new(&plan, &input.view, None, false), &plan) {
                     assert!(short.ends_with(&warnings), "{}:\n{short}\n{explained}", file.display());

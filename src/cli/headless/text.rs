@@ -29,11 +29,6 @@ pub fn add_rows(report: &mut TextReport, mut label: &str, texts: impl IntoIterat
     }
 }
 
-pub fn add_checks(report: &mut TextReport, checks: &[PreflightCheck], is_explained: bool) {
-    add_passed_checks(report, checks, is_explained);
-    add_warnings(report, checks);
-}
-
 /// Adds the number of passed checks, or each of them.
 pub(super) fn add_passed_checks(report: &mut TextReport, checks: &[PreflightCheck], is_explained: bool) {
     let passed: Vec<_> = checks.iter().filter(|check| check.result == CheckResult::Pass).collect();
