@@ -45,11 +45,19 @@ pub fn remember(settings: &Settings, evidence: &ClusterEvidence) {
     if members.is_empty() || evidence.responding().next().is_none() || evidence.alarming_change().is_some() {
         return;
     }
+    // While the member of this host is down, the address of a peer can lead to a cluster without it.
+    if evidence.members.iter().any(|m| !m.listed && m.is_down() && has_own_endpoint(settings, m)) {
+        return;
+    }
     let Some((authority, file)) = authority(settings).zip(file()) else { return };
     let known = KnownMembers { authority, members };
     if read_json(&file).as_ref() != Some(&known) {
         write_or_warn(&file, &known);
     }
+}
+
+fn has_own_endpoint(settings: &Settings, m: &MemberView) -> bool {
+    m.endpoint.as_ref().is_some_and(|endpoint| settings.endpoints.value.contains(endpoint))
 }
 
 /// Returns the CA certificates, if the endpoint was found on this host.

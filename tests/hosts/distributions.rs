@@ -3,6 +3,7 @@
 
 mod health;
 mod recognition;
+mod reset;
 
 use etcdtop::host::binaries::Binaries;
 use itertools::Itertools;
@@ -115,6 +116,7 @@ fn host_with_programs(distribution: Distribution, number: u8) -> HostBuilder {
     let host = HostBuilder::new("m", number)
         .program(&binaries.etcd)
         .program(&binaries.etcdctl)
+        .program(binaries.etcdutl.as_ref().unwrap())
         .program(script("journalctl"))
         .service(distribution.service(), script("service"));
     match distribution {

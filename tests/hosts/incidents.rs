@@ -13,6 +13,7 @@ mod past_errors;
 mod random_recoveries;
 mod recovery;
 mod refused_restores;
+mod second_cluster;
 mod settings;
 mod signals;
 pub mod slow_cluster;
@@ -45,6 +46,20 @@ pub struct Diagnosis {
 pub fn diagnose(host: &Host) -> Diagnosis {
     let found = Diagnosis::new(host.try_run("etcdtop diagnose --for 0s -o json").expect_code(2).json());
     expect_one_verdict(host);
+    found
+}
+
+/// Like [`diagnose`]. The text without `--explain` must have the commands and the copies of that finding too.
+#[track_caller]
+pub fn diagnose_in_short(host: &Host) -> Diagnosis {
+    let found = diagnose(host);
+    let mut text = host.try_run("etcdtop diagnose --for 0s");
+    println!("{text}");
+    for part in
+        found.commands().into_iter().chain(found.copies.iter().filter_map(|row| row["place"].as_str()))
+    {
+        text = text.expect_text(part);
+    }
     found
 }
 
@@ -111,6 +126,11 @@ impl Diagnosis {
             .into()
     }
 
+    /// Returns the commands of all steps.
+    pub fn commands(&self) -> Vec<&str> {
+        self.steps.iter().filter_map(|step| step["command"].as_str()).collect()
+    }
+
     #[track_caller]
     fn copy(&self, place: &str) -> &Value {
         let row = self.copies.iter().find(|row| row["place"].as_str().unwrap().ends_with(place));
@@ -118,7 +138,7 @@ impl Diagnosis {
     }
 
     #[track_caller]
-    fn expect_copy(self, place: &str, revision: Option<i64>) -> Self {
+    pub fn expect_copy(self, place: &str, revision: Option<i64>) -> Self {
         assert_eq!(self.copy(place)["revision"].as_i64(), revision, "{:#}", self.report);
         self
     }
@@ -198,7 +218,7 @@ fn make_cluster(host: &Host, found: &Diagnosis) {
     wait_until_healthy(std::slice::from_ref(host));
 }
 
-fn expect_no_problem(host: &Host) {
+pub fn expect_no_problem(host: &Host) {
     let report = host.try_run("etcdtop diagnose --for 0s -o json").json();
     assert_eq!(report["verdict"], "healthy", "{report:#}");
 }

@@ -66,6 +66,8 @@ pub struct Launcher {
     pub files: &'static [(&'static str, &'static str)],
     /// Only a server has this file. An agent has not, and neither has a pod that mounts the certificates.
     pub marker: &'static str,
+    /// `--cluster-reset` creates this file, and the next start removes it.
+    pub reset_flag: Option<&'static str>,
     /// The launcher's own settings: files, or directories of files.
     pub settings: &'static [&'static str],
     /// The host has no etcd if one of these words is set there.
@@ -177,6 +179,7 @@ const K3S_LAUNCHER: Launcher = Launcher {
         ("peer-key-file", "tls/etcd/peer-server-client.key"),
     ],
     marker: "token",
+    reset_flag: Some("db/reset-flag"),
     settings: &[
         "/etc/rancher/k3s/config.yaml",
         "/etc/rancher/k3s/config.yaml.d",
@@ -236,6 +239,7 @@ const K0S: HostLayout = HostLayout {
             ("peer-key-file", "pki/etcd/peer.key"),
         ],
         marker: "bin/etcd",
+        reset_flag: None,
         settings: &[],
         without_etcd: &[],
         address_setting: "spec.storage.etcd.peerAddress in /etc/k0s/k0s.yaml",

@@ -2,7 +2,8 @@
 //!
 //! The rule for the steps:
 //! 1. If a leader can overwrite writes that only this host has, the first step copies its data (`copies.rs`).
-//! 2. If a distribution such as k3s has its own procedure, the steps lead to its manual.
+//! 2. If a second cluster runs in the place of a member, the operator first chooses one of the two.
+//!    If a distribution such as k3s has its own procedure, the steps lead to its manual.
 //!    Otherwise `steps_of` has the steps for each repair.
 //! 3. If the repair loses writes of this host, the step says so, and the table of copies is shown.
 //! 4. A new cluster takes three parts: look for a newer copy, stop all members, and use the data.
@@ -16,8 +17,10 @@ use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
 
-use super::choice::{Repair, RepairChoice, RepairSource, best_source, has_never_formed};
-use super::cluster_relation::{RunningPeer, may_have_removed, running_peers, started_members};
+use super::choice::{Repair, RepairChoice, RepairSource, best_source, has_never_formed, second_cluster};
+use super::cluster_relation::{
+    ClusterRelation, RunningPeer, may_have_removed, running_peers, started_members,
+};
 use super::copies::{
     copy_first, describe_file, diagnose_again, diagnose_members, diagnose_on, labels, list_copies,
     search_files, search_members,
@@ -39,6 +42,7 @@ use crate::model::text::{quoted_path, shell_quoted};
 use crate::model::{NamedMember, Sentence, UntrustedText, sentence};
 
 pub const REMOVE_FORCE_FLAG: &str = "remove --force-new-cluster from its settings";
+const LOSS_OF_OWN_WRITES: &str = ", which loses the writes that only this host has";
 
 /// The steps are the same on the hosts of both clusters.
 pub fn advise_on_two_clusters() -> NextStep {
@@ -66,6 +70,9 @@ pub fn describe_lost_quorum(condition: impl Into<Sentence>) -> Sentence {
 /// The text follows its name.
 pub fn describe_cause(evidence: &RepairEvidence, repair: &Repair) -> Option<Sentence> {
     if let Some(cause) = describe_data_to_save(repair) {
+        return Some(cause);
+    }
+    if let Some(cause) = describe_second_cluster(&second_cluster(evidence, repair)) {
         return Some(cause);
     }
     if let DataOrigin::CopyOf(name) = &evidence.own.origin {
@@ -102,6 +109,15 @@ fn describe_data_to_save(repair: &Repair) -> Option<Sentence> {
         _ => return None,
     };
     Some(cause)
+}
+
+fn describe_second_cluster(second: &[RunningPeer<'_>]) -> Option<Sentence> {
+    if second.is_empty() {
+        return None;
+    }
+    let is_empty = second.iter().all(|p| p.relation == ClusterRelation::Emptied);
+    let cluster = if is_empty { "an empty cluster" } else { "another cluster" };
+    Some(sentence!("must not run yet: {cluster} runs on {}", labels(second.iter().map(|p| p.peer))))
 }
 
 fn describe_fallen_revision(evidence: &RepairEvidence) -> Option<Sentence> {
@@ -231,12 +247,49 @@ fn save_on(host: impl Into<Sentence>) -> NextStep {
 
 /// Returns the steps of a repair. If it can lose data, they have the table of copies.
 pub fn advise(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
-    let steps = match steps_of_distribution(evidence, choice) {
-        Some(steps) => steps,
-        None => steps_of(evidence, choice),
+    let steps = if let Some(steps) = advise_on_second_cluster(evidence, &choice.repair) {
+        steps
+    } else if let Some(steps) = steps_of_distribution(evidence, choice) {
+        steps
+    } else {
+        steps_of(evidence, choice)
     };
     let next = copy_first(evidence, &choice.repair, steps);
     if choice.loses_own_writes { next.with_copies(list_copies(evidence)) } else { next }
+}
+
+/// Returns `None` unless a second cluster runs. When it is stopped, the next diagnosis has the steps of `repair`.
+fn advise_on_second_cluster(evidence: &RepairEvidence, repair: &Repair) -> Option<NextStep> {
+    let second = second_cluster(evidence, repair);
+    let other = second.iter().max_by_key(|p| (p.has_quorum, p.etcd.revision))?;
+    let names = labels(second.iter().map(|p| p.peer));
+    let keep = join_second_cluster(&evidence.own, other.peer);
+    let give_up = stop_on(evidence, names.clone()).then(diagnose_again());
+    let choose = if other.relation == ClusterRelation::Emptied {
+        Change::new("choose A to give up that data, or B to keep it").then_one_of(vec![give_up, keep])
+    } else if evidence.can_start_with_own_data() {
+        let ignore = Change::new(sentence!("start this member, and remove {} from this cluster", names));
+        Change::new("choose A to keep that data, B to give it up, or C if it is unrelated")
+            .then_one_of(vec![keep, give_up, ignore])
+    } else {
+        Change::new("choose A to keep that data, or B to give it up").then_one_of(vec![keep, give_up])
+    };
+    let look = harmless!("check which keys it has").by_shell("etcdtop keys").on(other.peer.named());
+    Some(look.then(choose.measured()).with_copies(list_copies(evidence)))
+}
+
+fn join_second_cluster(own: &OwnMember, peer: &Peer) -> Change {
+    let installation = &own.setup.installation;
+    let loss = if own.data.has_writes() { LOSS_OF_OWN_WRITES } else { "" };
+    let stop = if own.is_running { stop_etcd_step(installation) } else { Change::default() };
+    match installation.manual(Procedure::Replace) {
+        Some(manual) => stop.then(join_by_manual(peer, loss)).then(NextStep::from(manual)),
+        None => stop.then(advise_join(own, peer, loss)),
+    }
+}
+
+fn join_by_manual(peer: &Peer, loss: &str) -> Change {
+    Change::new(sentence!("let it join the cluster of {}{loss}", peer.named()))
 }
 
 /// Returns the end of the sentence of the step that loses writes. Empty if the repair loses none.
@@ -246,7 +299,7 @@ const fn loss_clause(choice: &RepairChoice) -> &'static str {
     }
     match choice.repair {
         Repair::PutBack(_) => ", which loses the writes since the change",
-        _ => ", which loses the writes that only this host has",
+        _ => LOSS_OF_OWN_WRITES,
     }
 }
 
@@ -268,6 +321,7 @@ fn steps_of(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
                 repair.measured()
             }
         }
+        Repair::Start if own.origin == DataOrigin::Reset => advise_start_after_reset(evidence),
         Repair::Start if needs_choice_before_start(evidence) => advise_start_or_restore(evidence),
         Repair::Start if evidence.fallen_revision().is_some() => search_files(evidence, own.data.revision())
             .then(advise_start(own).continue_only_if("you keep the present data"))
@@ -336,10 +390,7 @@ fn steps_of_distribution(evidence: &RepairEvidence, choice: &RepairChoice) -> Op
             let replace = Change::new(sentence!("replace it with the data of {}{loss}", peer.named()));
             require_quorum(peer, stop.then(replace))
         }
-        Repair::Join(peer) => {
-            let join = Change::new(sentence!("let it join the cluster of {}{loss}", peer.named()));
-            require_quorum(peer, stop.then(join))
-        }
+        Repair::Join(peer) => require_quorum(peer, stop.then(join_by_manual(peer, loss))),
         Repair::StartAsNew(members) => stop
             .then(remove_unstarted_voter(own, members))
             .then(Change::new(format!("let it join again{loss}")))
@@ -512,6 +563,16 @@ fn advise_start(own: &OwnMember) -> Change {
     remove_force_flag(&own.setup).then(own.setup.installation.start_advice())
 }
 
+/// The start removes the flag of the reset. The next diagnosis would then report the new data as a loss.
+fn advise_start_after_reset(evidence: &RepairEvidence) -> NextStep {
+    let accept = Change::new("accept the new data").by_etcdtop("diagnose --accept-change");
+    let next = advise_start(&evidence.own).measured().then(accept.only_if("when it runs"));
+    if evidence.peers.is_empty() {
+        return next;
+    }
+    next.then(diagnose_on(labels(&evidence.peers), "do not start the old data, and see how to join"))
+}
+
 fn remove_force_flag(setup: &OwnSetup) -> Change {
     if setup.has_force_new_cluster { Change::new(REMOVE_FORCE_FLAG) } else { Change::default() }
 }
@@ -601,6 +662,10 @@ fn initial_cluster(own: &OwnMember, members: &[MemberRecord]) -> String {
 
 /// Returns whether the only member can start, and a file may have data that its db lacks.
 pub fn needs_choice_before_start(evidence: &RepairEvidence) -> bool {
+    // With a reset, the operator has chosen the data.
+    if evidence.own.origin == DataOrigin::Reset {
+        return false;
+    }
     evidence.is_alone() && !evidence.own.is_running && !evidence.alternatives_to_own_db().is_empty()
 }
 

@@ -41,6 +41,10 @@
 //! To *rejoin* is `Replace` if that cluster lists this host, and `Join` if it does not. It is `StartAsNew` if
 //! that cluster has just added this host.
 //!
+//! An empty cluster, or one of unknown origin, can run in the place of a member. It is a *second cluster*.
+//! Rule 3 counts it as another cluster, and rules 4 to 15 ignore it. The operator must then choose one of the two
+//! clusters before a repair brings the cluster of this host back (see `second_cluster`).
+//!
 //! Example: m1, m2 and m3 are voters. This host has m1, which is stopped.
 //!
 //! | data of m1 | m2 and m3 | repair |
@@ -167,6 +171,27 @@ pub fn choose_repair(evidence: &RepairEvidence) -> RepairChoice {
     RepairChoice { repair, loses_own_writes }
 }
 
+/// Returns the members of a second cluster, if `repair` would let two clusters accept writes.
+pub(super) fn second_cluster<'a>(evidence: &'a RepairEvidence, repair: &Repair) -> Vec<RunningPeer<'a>> {
+    let mut peers = running_peers(evidence);
+    peers.retain(|p| p.is_in_second_cluster(evidence) && must_wait_for_choice(repair, p));
+    peers
+}
+
+fn must_wait_for_choice(repair: &Repair, p: &RunningPeer<'_>) -> bool {
+    match repair {
+        Repair::Start
+        | Repair::StartOthers { .. }
+        | Repair::RebuildDb
+        | Repair::RevertDb(_)
+        | Repair::Reconnect(_)
+        | Repair::DiagnoseOthers(_) => true,
+        // These start no old data beside it, but it may be the cluster that this host must join.
+        Repair::NewCluster(_) | Repair::Disable => p.relation == ClusterRelation::Unknown,
+        _ => false,
+    }
+}
+
 fn first_repair_that_applies(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> Repair {
     if let Some(repair) = mount_missing_disk(evidence) {
         return repair;
@@ -231,7 +256,10 @@ fn has_removed(p: &RunningPeer<'_>, id: MemberId) -> bool {
 
 /// Rule 3.
 fn repair_with_quorum(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> Repair {
-    let others: Vec<_> = running.iter().filter(|p| p.is_in_other_cluster() && p.has_quorum).collect();
+    let others: Vec<_> = running
+        .iter()
+        .filter(|p| p.has_quorum && (p.is_in_other_cluster() || p.is_in_second_cluster(evidence)))
+        .collect();
     let Some(other) = others.iter().max_by_key(|p| (p.etcd.is_polled, p.etcd.revision)) else {
         return Repair::Nothing;
     };
@@ -272,7 +300,7 @@ fn has_better_quorum(p: &RunningPeer<'_>, diverged: &RunningPeer<'_>) -> bool {
         // A peer that was not compared probably has the data of the diverged peer in its quorum.
         ClusterRelation::Same => !diverged.has_quorum || p.has_all_writes(),
         ClusterRelation::Other => true,
-        ClusterRelation::Emptied | ClusterRelation::Diverged => false,
+        ClusterRelation::Unknown | ClusterRelation::Emptied | ClusterRelation::Diverged => false,
     }
 }
 

@@ -3,6 +3,7 @@
 //! Ids alone do not show that, because members that start empty get their old ids again.
 //! The first rule that applies decides:
 //! 1. The address of the peer now leads to an unrelated program or cluster: the peer is ignored.
+//!    An etcd that has the peer URL of a member is never ignored, whatever its name is.
 //! 2. It lacks writes of this host. It also passes rule 3, or is a new cluster that waits for this host:
 //!    `Diverged`.
 //! 3. Its cluster id is not known to differ, and its member list has this member or is unknown: `Same`.
@@ -11,7 +12,8 @@
 //!    Then a remembered member that lists it is `Same` too, unless it was restored and waits for this host.
 //! 4. It runs alone, with less than half the highest known revision. It also has no writes, the cluster id
 //!    of a first start, or the cluster id of this host: `Emptied`.
-//! 5. Otherwise: `Other`.
+//! 5. It has the peer URL of a member and another name, and does not list this host: `Unknown`.
+//! 6. Otherwise: `Other`.
 //!
 //! Example: this host has m1, at revision 900.
 //!
@@ -21,6 +23,7 @@
 //! | has the same cluster id, lists m1, and a comparison shows that it has lost writes | `Diverged` |
 //! | lists only itself, at revision 1 | `Emptied` |
 //! | lists only itself, at revision 880 | `Other` |
+//! | lists only itself, with a new name, at revision 880 | `Unknown` |
 
 use crate::model::host::repair::{OwnMember, OwnRole, Peer, RepairEvidence, RunningEtcd};
 use crate::model::keys::revisions::is_emptied;
@@ -33,6 +36,9 @@ pub(super) enum ClusterRelation {
     Same,
     /// A cluster from before or after a restore, or the cluster that has removed the member of this host.
     Other,
+    /// Another cluster of unknown origin. A reset of k3s gives its member a new name, and an unrelated
+    /// cluster that has got the address looks the same.
+    Unknown,
     /// The peer has lost its data, and has started alone.
     Emptied,
     /// The peer lists this host, and lacks committed writes.
@@ -70,6 +76,12 @@ impl RunningPeer<'_> {
 
     pub(super) fn is_in_other_cluster(&self) -> bool {
         self.relation == ClusterRelation::Other
+    }
+
+    /// Returns whether it runs in the place of a member, and only the operator knows whether its data counts.
+    pub(super) fn is_in_second_cluster(&self, evidence: &RepairEvidence) -> bool {
+        matches!(self.relation, ClusterRelation::Unknown | ClusterRelation::Emptied)
+            && is_member(evidence, self.peer)
     }
 
     pub(super) fn has_diverged(&self) -> bool {
@@ -121,6 +133,9 @@ fn is_unrelated(evidence: &RepairEvidence, peer: &Peer, etcd: &RunningEtcd) -> b
         let may_have_data = !record.name.is_empty() && !is_only_in_settings;
         return etcd.cluster_id.is_none() && !may_have_data;
     }
+    if is_renamed_member(evidence, peer, etcd) {
+        return false;
+    }
     let lists_peer_name = etcd.members.iter().any(|m| m.name == record.name);
     if compare_cluster_ids(evidence, etcd) == ClusterIdMatch::Same {
         return !peer.is_listed && !lists_peer_name && !may_list(etcd, peer);
@@ -131,7 +146,17 @@ fn is_unrelated(evidence: &RepairEvidence, peer: &Peer, etcd: &RunningEtcd) -> b
     is_only_in_settings || !lists_peer_name
 }
 
-/// Rules 2 to 5.
+/// Returns whether `etcd` lists the peer URL of a member that has run, and not its name.
+fn is_renamed_member(evidence: &RepairEvidence, peer: &Peer, etcd: &RunningEtcd) -> bool {
+    let record = &peer.record;
+    if !is_member(evidence, peer) || record.name.is_empty() {
+        return false;
+    }
+    etcd.members.iter().any(|m| m.has_peer_url(&record.peer_urls))
+        && etcd.members.iter().all(|m| m.name != record.name)
+}
+
+/// Rules 2 to 6.
 fn relation_of(evidence: &RepairEvidence, peer: &Peer, etcd: &RunningEtcd) -> ClusterRelation {
     let is_same_cluster = has_same_ids(evidence, peer, etcd) || is_cluster_before_loss(evidence, peer, etcd);
     if lacks_own_writes(evidence, etcd) && (is_same_cluster || is_new_and_waiting(evidence, etcd)) {
@@ -142,6 +167,9 @@ fn relation_of(evidence: &RepairEvidence, peer: &Peer, etcd: &RunningEtcd) -> Cl
     }
     if has_started_empty(evidence, etcd) {
         return ClusterRelation::Emptied;
+    }
+    if is_renamed_member(evidence, peer, etcd) && evidence.own.entry_in(&etcd.members).is_none() {
+        return ClusterRelation::Unknown;
     }
     ClusterRelation::Other
 }

@@ -15,7 +15,7 @@ use std::cmp::Reverse;
 
 use itertools::Itertools;
 
-use super::choice::Repair;
+use super::choice::{Repair, second_cluster};
 use super::cluster_relation::{
     ClusterRelation, RunningPeer, may_have_removed, running_peers, started_members,
 };
@@ -125,7 +125,7 @@ fn peer_state(evidence: &RepairEvidence, p: &RunningPeer<'_>) -> &'static str {
         ClusterRelation::Same if p.etcd.has_lost_writes.is_none() => "runs: not compared",
         ClusterRelation::Same => "runs",
         ClusterRelation::Other if may_have_removed(p.etcd, &evidence.own) => "runs without this member",
-        ClusterRelation::Other => "runs another cluster",
+        ClusterRelation::Other | ClusterRelation::Unknown => "runs another cluster",
         ClusterRelation::Emptied => "started empty",
         ClusterRelation::Diverged => "lacks writes of this host",
     }
@@ -259,7 +259,9 @@ pub fn needs_private_copy(evidence: &RepairEvidence, repair: &Repair) -> bool {
     if running_peers(evidence).iter().any(|p| p.is_in_same_cluster() && p.has_quorum && p.has_all_writes()) {
         return false;
     }
-    started_members(evidence).any(may_run_uncompared)
+    // A second cluster does not list this member, so it sends it nothing.
+    let second = second_cluster(evidence, repair);
+    started_members(evidence).filter(|peer| second.iter().all(|p| p.peer != *peer)).any(may_run_uncompared)
 }
 
 fn has_private_copy(evidence: &RepairEvidence) -> bool {

@@ -585,7 +585,7 @@ fn is_in_old_cluster(p: &RunningPeer<'_>) -> bool {
         ClusterRelation::Diverged => true,
         // A peer that is already restored lists this host as a member that has not joined.
         ClusterRelation::Same => p.own_entry.is_none_or(has_joined),
-        ClusterRelation::Other | ClusterRelation::Emptied => false,
+        ClusterRelation::Other | ClusterRelation::Unknown | ClusterRelation::Emptied => false,
     }
 }
 

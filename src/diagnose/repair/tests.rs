@@ -3,6 +3,7 @@
 mod installations;
 mod look_alikes;
 mod rules;
+mod second_cluster;
 mod world;
 mod wrong_data;
 

@@ -9,6 +9,7 @@
 //!    So is a copied disk, and a db whose WAL etcd has started again.
 //! 3. **The memory** of earlier runs counts unless the cluster id differs.
 //!    It also counts if the revision is now less than half, and no restore has caused that.
+//!    It never counts between a reset of k3s or RKE2 and the next start.
 //! 4. **The peers** are the members in the db. Members from the memory, from old data and from the settings
 //!    are added too, but count as listed only if the db has no member list.
 //! 5. **Unused data** is the directory with which etcd last ran, if the present data lacks its writes.
@@ -157,7 +158,7 @@ impl EvidenceSources<'_> {
         if !db_has_list {
             others.extend(raft_members(self.files.data).unwrap_or_default());
         }
-        others.extend(self.members_before_restore().unwrap_or_default());
+        others.extend(self.members_before_restore(&evidence.own).unwrap_or_default());
         if let Some(setup) = self.files.setup {
             others.extend(initial_members(setup));
         }
@@ -186,9 +187,14 @@ impl EvidenceSources<'_> {
         evidence.peers.sort_by_key(|peer| peer.label().clone());
     }
 
-    fn members_before_restore(&self) -> Option<Vec<MemberRecord>> {
-        let db = Snapshot::open(self.old_databases.first()?).ok()?;
-        stored_members(&db).ok()
+    fn members_before_restore(&self, own: &OwnMember) -> Option<Vec<MemberRecord>> {
+        let db = if own.origin == DataOrigin::Reset {
+            // A reset renames the data directory to `etcd-old-TIME`.
+            self.other_directories.iter().max()?.join("snap/db")
+        } else {
+            self.old_databases.first()?.clone()
+        };
+        stored_members(&Snapshot::open(&db).ok()?).ok()
     }
 
     fn add_copies(&self, evidence: &mut RepairEvidence, own_db: Option<&Snapshot>, reader: &mut DataReader) {
@@ -270,6 +276,10 @@ fn revision_after_change(memory: &RememberedState, data: &DataDir, own: &OwnMemb
 
 /// Rule 3: returns whether `record` is about the present data, or about data that it has replaced by accident.
 fn is_about_own_data(record: &ClusterRecord, own: &OwnMember, after_change: Option<Revision>) -> bool {
+    // A reset can keep the cluster id.
+    if own.origin == DataOrigin::Reset {
+        return false;
+    }
     if own.cluster_id.is_none_or(|id| id == record.cluster_id) {
         return true;
     }
@@ -476,8 +486,15 @@ fn read_own_member(files: MemberFiles<'_>, db: Option<&Snapshot>, members: &[Mem
         own.previous_db = None;
     } else if identity.restored_name.is_some() {
         own.origin = DataOrigin::Restore;
+    } else if is_reset_done(files, &own, members) {
+        own.origin = DataOrigin::Reset;
     }
     own
+}
+
+/// k3s creates its flag before etcd removes the other members, so a reset that has failed leaves it too.
+fn is_reset_done(files: MemberFiles<'_>, own: &OwnMember, members: &[MemberRecord]) -> bool {
+    files.setup.is_some_and(|setup| setup.reset_at.is_some()) && own.data.is_good() && members.len() == 1
 }
 
 fn add_report(own: &mut OwnMember, report: &DataReport) {

@@ -20,7 +20,7 @@ use super::settings_source::SettingsSource;
 use crate::advice::installation::layout::{Launcher, MANIFEST_DIRECTORY};
 use crate::advice::installation::supervisor::DEFAULT_UNIT;
 use crate::host::data::directory::DataDir;
-use crate::host::files::{HostFiles, has_extension, read_text, resolve, responding_entries};
+use crate::host::files::{HostFiles, has_extension, modified_at, read_text, resolve, responding_entries};
 use crate::host::log::supervisor::read_supervisor;
 use crate::host::settings::manifest::PodManifest;
 use crate::host::settings::reader::{DEFAULT_CLIENT_URL, EtcdSettings, SettingsError};
@@ -180,7 +180,15 @@ fn launched_setup(host: &HostFiles, kind: InstallationKind) -> Option<EtcdSetup>
     let listen = settings.list("listen-peer-urls", "");
     let urls = listen.filter(|url| Endpoint::parse(url).is_ok_and(|url| !url.is_loopback())).join(",");
     settings.set_default("initial-advertise-peer-urls", &urls);
-    Some(EtcdSetup { is_name_guessed, ..EtcdSetup::new(kind, settings) })
+    let mut setup = EtcdSetup { is_name_guessed, ..EtcdSetup::new(kind, settings) };
+    // Without that setting, etcd has run since the reset, and the file is left over.
+    if setup.has_force_new_cluster()
+        && let Some(name) = launcher.reset_flag
+        && let Ok(flag) = host.checked_path(directory.join(name))
+    {
+        setup.reset_at = modified_at(&flag);
+    }
+    Some(setup)
 }
 
 /// Returns whether a distribution runs without an etcd of its own on this host. k3s makes etcd's

@@ -240,6 +240,9 @@ impl Inspection<'_> {
 
         etcd.restores.directories = data.restore_directories();
         read_last_restore(data, etcd, self.evidence.at);
+        if let Some(at) = self.setup.reset_at {
+            forget_errors_before(at, etcd);
+        }
         let pods = StaticPods::on_host(self.host);
         if pods.has_stopped_pods() || !self.has_started {
             etcd.restores.interrupted = data.interrupted_restore(&pods);
@@ -259,12 +262,25 @@ impl Inspection<'_> {
         if self.evidence.outage().is_some() || self.evidence.alarming_change().is_some() {
             return true;
         }
+        if self.evidence.members.iter().any(|m| self.may_run_in_other_cluster(m)) {
+            return true;
+        }
         // After a restore, the members of the old cluster may start again.
         if !etcd.restores.directories.is_empty() {
             return true;
         }
         // A member that is alone, although its settings name peers, may have split from them.
         self.evidence.member_count() == 1 && etcd.peering.initial_urls.len() > etcd.peer_urls.len()
+    }
+
+    /// Returns whether only the peer URL of `m` can show a second cluster. The polls need its client URL for
+    /// that, and the metrics of the other members.
+    fn may_run_in_other_cluster(&self, m: &MemberView) -> bool {
+        if m.separate.is_some() || m.has_peers == Some(true) {
+            return false;
+        }
+        let serves_only_own_host = self.setup.kind.row().hidden_members.is_some();
+        m.state == MemberState::OutOfReach || (serves_only_own_host && m.state == MemberState::Unreachable)
     }
 
     fn read_repair_evidence(
@@ -333,9 +349,13 @@ fn read_last_restore(data: &DataDir, etcd: &mut LocalEtcd, now: Timestamp) {
         let other_members = others.map(|(name, arguments)| (name.into(), arguments.into())).collect();
         etcd.restores.last = Some(LocalRestore { id: id.into(), at, cluster_id, other_members });
     }
-    // An older error is about the data before the restore, unless it is an error of the host.
+    forget_errors_before(at, etcd);
+}
+
+/// An error from before a restore is about the former data, unless it is an error of the host.
+fn forget_errors_before(restored_at: Timestamp, etcd: &mut LocalEtcd) {
     let Some(log) = &mut etcd.log else { return };
-    let is_older = log.last_line_at.is_some_and(|last| last < at);
+    let is_older = log.last_line_at.is_some_and(|last| last < restored_at);
     let is_error_of_host = exit_cause(log).is_some_and(Cause::rules_out_damage);
     if is_older && !is_error_of_host {
         log.exit_error = None;

@@ -3,6 +3,8 @@
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use jiff::Timestamp;
+
 use super::container::Container;
 use super::manifest::PodManifest;
 use super::reader::{DEFAULT_CLIENT_URL, EtcdSettings};
@@ -23,6 +25,8 @@ pub struct EtcdSetup {
     pub(crate) pod: Option<PodManifest>,
     /// Whether the host name stands for a `--name` that no file has.
     pub(crate) is_name_guessed: bool,
+    /// Set if `--cluster-reset` of k3s or RKE2 has written these settings. The next start replaces them.
+    pub(crate) reset_at: Option<Timestamp>,
     pub(crate) container: Option<Container>,
     /// See [`LocalEtcd::containers`].
     pub(crate) containers: Vec<LocalContainer>,
@@ -38,6 +42,7 @@ impl EtcdSetup {
             unit: None,
             pod: None,
             is_name_guessed: false,
+            reset_at: None,
             container: None,
             containers: Vec::new(),
             output: None,
@@ -79,8 +84,9 @@ impl EtcdSetup {
         }
     }
 
+    /// Returns whether the next start has that flag.
     pub(crate) fn has_force_new_cluster(&self) -> bool {
-        self.settings.get("force-new-cluster").is_some_and(is_true)
+        self.reset_at.is_none() && self.settings.get("force-new-cluster").is_some_and(is_true)
     }
 
     pub(crate) fn listens_at(&self, peer_url: &str) -> bool {

@@ -118,6 +118,8 @@ pub enum DataOrigin {
     Cluster,
     /// etcdtop has made it, by a restore or by `recover quorum`.
     Restore,
+    /// `--cluster-reset` of k3s or RKE2 has made it, and the distribution has not started since.
+    Reset,
     /// etcd has found no data, and has started with `--initial-cluster`.
     EmptyStart,
     /// etcd has found a db and no WAL, and has started a new WAL.
@@ -137,9 +139,9 @@ impl OwnMember {
         NamedMember::from_name(self.label())
     }
 
-    /// Returns whether a restore or `recover quorum` has made its data.
-    pub fn is_restored(&self) -> bool {
-        self.origin == DataOrigin::Restore
+    /// Returns whether a restore, a reset or `recover quorum` has made its data.
+    pub const fn is_restored(&self) -> bool {
+        matches!(self.origin, DataOrigin::Restore | DataOrigin::Reset)
     }
 
     /// Returns the entry of this host in a member list. Members of two clusters can have the same id.

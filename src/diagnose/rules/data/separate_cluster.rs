@@ -10,9 +10,9 @@
 //!
 //! There is no such finding if this cluster is the rest of a half-done restore: `restore.rs` reports that.
 //!
-//! Without such a finding, and if the member of this host has a quorum, the rule looks at its former members.
-//! If they have a quorum of their own, that is critical.
-//! If they only run, and this host was restored, it is a warning.
+//! Without such a finding, and if the member of this host has a quorum, the rule asks at the peer URLs of its
+//! present and former members. If another cluster has a quorum there, that is critical.
+//! If former members only run, and this host was restored, it is a warning.
 //!
 //! Example: `recover quorum` has made m1 a new cluster. m2 returns with its old data: a warning. Then m3
 //! returns too, and the two have a quorum: "two clusters accept writes".
@@ -20,7 +20,7 @@
 use super::split::{is_empty_cluster, is_left_behind};
 use crate::advice::change::harmless;
 use crate::diagnose::evidence::Evidence;
-use crate::diagnose::finding::{FindingKind, Hazard, RuleId};
+use crate::diagnose::finding::{Finding, FindingKind, Hazard, MemberKey, RuleId};
 use crate::diagnose::repair::{
     Repair, advise, advise_on_emptied_member, advise_on_old_members, advise_on_two_clusters, choose_repair,
     host_of, list_members, old_members, repair_evidence,
@@ -41,8 +41,17 @@ pub const RULES: &[Rule] = &[Rule {
     find: separate,
     kind: FindingKind::ForeignData,
     hazard: Some((Hazard::Split, Severity::Critical)),
+    explains,
     ..Rule::DEFAULT
 }];
+
+fn explains(cause: &Finding, effect: &Finding, view: &ClusterView) -> bool {
+    match effect.key.rule {
+        RuleId::MemberOutOfReach => view.out_of_reach().all(|m| cause.members.contains(&MemberKey::of(m))),
+        RuleId::MemberNotServing => cause.is_about_all(&effect.members),
+        _ => false,
+    }
+}
 
 fn separate(input: &Evidence<'_>, found: &mut FindingCollector) {
     let view = input.view;
@@ -105,6 +114,8 @@ fn report_former_members(view: &ClusterEvidence, evidence: &RepairEvidence, foun
         Sentence::from_names(others).with_rows(view)
     );
     let finding = found.add(Severity::Critical, None, line, advise(evidence, &choice));
+    let rows = view.members.iter().filter(|m| m.listed && others.iter().any(|name| name.raw() == m.label()));
+    finding.members = rows.map(MemberKey::of).collect();
     if evidence.own.is_restored()
         && let Some(old_data) = evidence.copies.iter().find(|copy| copy.kind == CopyKind::OldData)
     {

@@ -13,6 +13,7 @@
 //! | 9 | The log ends without a leader, and voters are missing. | start it |
 //! | 10 | The log just ends. | look for an OOM kill, and start it |
 //!
+//! A reset of k3s or RKE2 that is done comes before all cases, unless the unit is started or has failed.
 //! In cases 4 to 10, `--force-new-cluster` is removed first if the settings have it.
 //!
 //! Example: after `systemctl stop etcd`, the data is good, the unit is inactive without errors, and the log
@@ -26,12 +27,15 @@ use crate::advice::change::harmless;
 use crate::diagnose::repair::{Repair, needs_choice_before_start};
 use crate::diagnose::rules::quorum::missing_voters;
 use crate::model::ClusterEvidence;
-use crate::model::host::local_etcd::{LocalEtcd, SupervisorReport};
-use crate::model::host::repair::OwnData;
+use crate::model::host::local_etcd::{LocalEtcd, SupervisorReport, UnitState};
+use crate::model::host::repair::{DataOrigin, OwnData};
 use crate::model::log::LogReport;
 use crate::model::units::ago;
 
 pub(super) fn explain_missing_process(view: &ClusterEvidence, etcd: &LocalEtcd) -> LocalCause {
+    if let Some(cause) = finished_reset(view, etcd) {
+        return cause;
+    }
     let has_unit_errors = etcd.supervisor().is_some_and(|unit| !unit.errors.is_empty());
     let obstacle = if has_unit_errors { missing_files(view, etcd) } else { obstacle_to_start(view, etcd) };
     if let Some(cause) = obstacle {
@@ -40,6 +44,18 @@ pub(super) fn explain_missing_process(view: &ClusterEvidence, etcd: &LocalEtcd) 
     let mut cause = explain_stop(view, etcd);
     cause.next = cause.next.after(remove_force_flag(etcd));
     cause.into_one_exit()
+}
+
+/// The reset runs outside of the unit, so the errors of an inactive unit are about the former data.
+fn finished_reset(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
+    let repair = LocalRepair::choose(view)?;
+    if repair.evidence.own.origin != DataOrigin::Reset || repair.choice.repair != Repair::Start {
+        return None;
+    }
+    if etcd.supervisor().is_some_and(|unit| unit.state != UnitState::Inactive) {
+        return None;
+    }
+    Some(LocalCause::new("was reset, and has not started yet", repair.advice()))
 }
 
 /// Cases 1 to 3.
