@@ -12,6 +12,7 @@ mod choice;
 mod cluster_relation;
 mod copies;
 mod different_data;
+mod empty_start;
 mod members;
 mod request;
 mod split;
@@ -26,6 +27,7 @@ pub use choice::{Repair, RepairChoice, choose_repair};
 pub(super) use cluster_relation::{old_members, started_members};
 pub use copies::{copy_first, diagnose_on, list_copies, needs_private_copy};
 pub use different_data::{advise_on_different_data, advise_on_learner, save_member};
+pub(super) use empty_start::search_before_empty_start;
 pub use members::{advise_on_empty_member, list_members};
 pub(super) use members::{advise_on_moved_member, advise_on_uncompared_member, advise_remote_restore};
 pub use request::{

@@ -2,6 +2,7 @@
 
 mod by_hand;
 mod copies;
+mod empty_start;
 mod full_disk;
 mod lost_data;
 mod member_down;

@@ -25,6 +25,7 @@ use super::copies::{
     copy_first, describe_file, diagnose_again, diagnose_members, diagnose_on, labels, list_copies,
     search_files, search_members,
 };
+use super::empty_start::{describe_new_path, search_before_empty_start};
 use super::members::{peer_port, stop_etcd_step};
 use crate::advice::change::{Change, harmless};
 use crate::advice::installation::Procedure;
@@ -329,10 +330,9 @@ fn steps_of(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
         Repair::Start => advise_start(own).measured(),
         Repair::RebuildDb => advise_rebuild(own),
         Repair::RevertDb(previous) => advise_revert(&own.setup, *previous),
-        Repair::FindDataOrStart => search_files(evidence, None)
-            .then(search_members(evidence))
-            .then(advise_start(own).continue_only_if("this cluster has never run"))
-            .with_copies(list_copies(evidence)),
+        Repair::FindDataOrStart => {
+            search_before_empty_start(evidence, &choice.repair, advise_start(own).measured())
+        }
         Repair::StartOthers { members, .. } => {
             let peers = evidence.peers.iter().filter(|peer| members.contains(peer.label()));
             let names = Sentence::from_names(members);
@@ -454,13 +454,7 @@ fn advise_put_back(installation: &Installation, unused: &UnusedData, loss: &str)
         let command = format!("mv -T --backup=numbered {path} {}", quoted_path(original));
         return Change::new(format!("move its data back{loss}")).by_shell(command);
     }
-    if installation.kind == InstallationKind::Kubeadm {
-        return Change::new(format!("set the hostPath for its --data-dir to {path}{loss}"));
-    }
-    if installation.kind.is_managed() {
-        return Change::new(format!("make {} use {path}{loss}", installation.row().name));
-    }
-    Change::new(format!("set its --data-dir to {path}{loss}"))
+    Change::new(describe_new_path(installation, &path) + loss)
 }
 
 fn advise_rebuild(own: &OwnMember) -> NextStep {

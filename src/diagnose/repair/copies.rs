@@ -32,7 +32,7 @@ use crate::model::units::quantity;
 use crate::model::{Revision, Sentence};
 
 /// Of each kind of file, the table shows this many without `--explain`.
-const MAX_FILES: usize = 3;
+pub(super) const MAX_FILES: usize = 3;
 const SEEN_EARLIER: &str = "seen earlier";
 
 /// Rule 1: returns every known copy, and what could not be checked.

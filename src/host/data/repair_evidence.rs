@@ -30,7 +30,9 @@ use super::copies::{
 use super::directory::{DataDir, wal_files};
 use super::mounts::missing_disk;
 use super::reader::DataReader;
-use super::unused::{DirectoryStamp, has_unique_writes, other_member_directories, renamed_databases};
+use super::unused::{
+    DirectoryStamp, has_unique_writes, nearby_data, other_member_directories, renamed_databases,
+};
 use crate::host::files::{HostFiles, entries, has_extension, is_absent, modified_at};
 use crate::host::settings::reader::is_literal;
 use crate::host::settings::setup::EtcdSetup;
@@ -130,6 +132,9 @@ pub fn read_repair_evidence(
     }
     evidence.writes = newest_writes(&evidence, own_db);
     evidence.unused_data = sources.find_unused_data(&evidence.own, reader);
+    if evidence.own.data == OwnData::Missing && files.setup.is_some() {
+        evidence.nearby_data = nearby_data(files.data);
+    }
     evidence
 }
 

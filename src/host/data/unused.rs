@@ -1,6 +1,7 @@
 //! Finds data directories that etcd does not use: they were renamed, or `--data-dir` has changed.
 //! It only reads.
 
+use std::cmp::Reverse;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -11,9 +12,13 @@ use serde::{Deserialize, Serialize};
 use super::directory::{DataDir, is_database_open};
 use crate::advice::installation::layout::USUAL_DATA_DIR;
 use crate::host::discovery::distribution::stored_setups;
-use crate::host::files::{HostFiles, file_name, responding_entries};
+use crate::host::files::{HostFiles, file_name, modified_at, responding_entries};
+use crate::model::host::repair::NearbyData;
 use crate::os::mounts;
-use crate::snapshot::{HistoryComparison, Snapshot, compare_history, is_compressed, newest_revision};
+use crate::snapshot::{
+    HistoryComparison, Snapshot, compare_history, is_compressed, newest_revision, read_wal_ids,
+    stored_members,
+};
 
 /// The inode of a directory and the time of its creation. A rename keeps both.
 /// A new directory can get the inode of a deleted one.
@@ -55,6 +60,42 @@ pub(super) fn other_member_directories(
         .filter(|path| is_unused(&path.join("snap/db")) && path.canonicalize().ok() != own)
         .unique_by(|path| path.canonicalize().ok())
         .collect()
+}
+
+/// Returns the directories with `member/wal` beside `data` and one level below it, the newest first.
+pub(super) fn nearby_data(data: &DataDir) -> Vec<NearbyData> {
+    let mut directories = data.path.parent().map(subdirectories).unwrap_or_default();
+    directories.extend(subdirectories(&data.path));
+    let mut found = Vec::new();
+    for mut path in directories {
+        // The parent of `data` can be a data directory itself.
+        if path.ends_with("member") {
+            path.pop();
+        }
+        if path != data.path {
+            found.extend(read_nearby_data(DataDir { path }));
+        }
+    }
+    found.sort_by_key(|data| Reverse(data.written_at));
+    found
+}
+
+fn read_nearby_data(data: DataDir) -> Option<NearbyData> {
+    let file = data.database();
+    if !mounts::is_responding(&data.wal()) || !mounts::is_responding(&file) || !data.wal().is_dir() {
+        return None;
+    }
+    let is_in_use = data.is_database_open().unwrap_or(false);
+    let db = if is_unused(&file) { Snapshot::open(&file).ok() } else { None };
+    let members = db.as_ref().and_then(|db| stored_members(db).ok()).unwrap_or_default();
+    let member_id = read_wal_ids(&data.wal()).map(|(_, id)| id);
+    Some(NearbyData {
+        name: members.into_iter().find(|m| Some(m.id) == member_id).map(|m| m.name),
+        revision: db.and_then(|db| newest_revision(&db).ok()),
+        written_at: modified_at(&file),
+        is_in_use,
+        path: data.path,
+    })
 }
 
 /// Returns whether the `member` directory `old` has writes that `new` lacks.
@@ -136,5 +177,18 @@ mod tests {
         let data = DataDir { path: host.path("/var/lib/etcd/default") };
         let found = other_member_directories(&host, &data, Some(&host.path("/tmp/etcd")));
         assert_eq!(found, renamed.map(|path| host.path(path)));
+    }
+
+    #[test]
+    fn data_is_found_beside_the_data_directory_and_one_level_below_it() {
+        let root = tempfile::tempdir().unwrap();
+        let near = ["srv", "srv/a.etcd", "srv/etcd/b.etcd"].map(|path| root.path().join(path));
+        let others = ["other", "srv/etcd", "srv/etcd/x/y", "srv/x/y"].map(|path| root.path().join(path));
+        for path in near.iter().chain(&others) {
+            fs::create_dir_all(path.join("member/wal")).unwrap();
+        }
+        fs::create_dir_all(root.path().join("srv/without-wal/member/snap")).unwrap();
+        let found = nearby_data(&DataDir { path: root.path().join("srv/etcd") });
+        assert_eq!(found.into_iter().map(|data| data.path).sorted().collect_vec(), near);
     }
 }

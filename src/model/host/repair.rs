@@ -45,6 +45,8 @@ pub struct RepairEvidence {
     /// Some writes of the newest copy of the data on this host, the newest first.
     pub writes: Vec<WriteSample>,
     pub unused_data: Option<UnusedData>,
+    /// Empty unless the data of this member is missing. The newest is first.
+    pub nearby_data: Vec<NearbyData>,
     /// The highest revision of this cluster that an earlier run has seen.
     pub remembered_revision: Option<Revision>,
     /// The members that the cluster had at that time.
@@ -69,6 +71,17 @@ pub struct UnusedData {
     pub original_path: Option<PathBuf>,
     pub member_id: MemberId,
     pub revision: Revision,
+}
+
+/// A data directory beside that of the settings, or one level below it. It can be of any cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NearbyData {
+    pub path: PathBuf,
+    /// The member that has written it.
+    pub name: Option<UntrustedText>,
+    pub revision: Option<Revision>,
+    pub written_at: Option<Timestamp>,
+    pub is_in_use: bool,
 }
 
 /// The member of this host.

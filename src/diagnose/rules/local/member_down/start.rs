@@ -4,8 +4,10 @@
 //! |---|---|
 //! | is good, or the cluster awaits its first start without data | start etcd |
 //! | cannot be read, or only a log was given | if its data is in place, start etcd |
-//! | has left no trace on any member | if this cluster has never run, start etcd |
+//! | has left no trace on any member | start etcd, if this cluster has never run |
 //! | is missing or damaged, or a snapshot may be newer | diagnose again |
+//!
+//! If the data is missing, and no running cluster has it, the search for it comes before all steps.
 //!
 //! Example: a port is in use, and the data directory is empty although the cluster has run before.
 //! The steps free the port. They do not start etcd, because it could make an empty cluster.
@@ -13,7 +15,9 @@
 use super::data::LocalRepair;
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::NextStep;
-use crate::diagnose::repair::{REMOVE_FORCE_FLAG, Repair, needs_choice_before_start};
+use crate::diagnose::repair::{
+    REMOVE_FORCE_FLAG, Repair, needs_choice_before_start, search_before_empty_start,
+};
 use crate::model::ClusterEvidence;
 use crate::model::host::local_etcd::{LocalEtcd, SupervisorReport};
 use crate::model::host::repair::OwnData;
@@ -63,6 +67,14 @@ pub(super) fn then_start(view: &ClusterEvidence, etcd: &LocalEtcd, steps: NextSt
     if !etcd.installation.row().can_inspect_host {
         return steps;
     }
+    let steps = add_start(view, etcd, steps);
+    match LocalRepair::choose(view) {
+        Some(repair) => search_before_empty_start(&repair.evidence, &repair.choice.repair, steps),
+        None => steps,
+    }
+}
+
+fn add_start(view: &ClusterEvidence, etcd: &LocalEtcd, steps: NextStep) -> NextStep {
     if steps.has_start() {
         return steps.after(remove_force_flag(etcd));
     }
@@ -76,9 +88,8 @@ pub(super) fn then_start(view: &ClusterEvidence, etcd: &LocalEtcd, steps: NextSt
         }
         _ if is_started_by_kubelet(etcd) => harmless!("wait until the kubelet starts etcd, within 5 min"),
         _ if etcd.installation.is_active_static_pod() => start,
-        StartSafety::Safe => start,
+        StartSafety::Safe | StartSafety::OnlyAsNewCluster => start,
         StartSafety::Unknown => start.only_if("if its data is in place"),
-        StartSafety::OnlyAsNewCluster => start.only_if("if this cluster has never run"),
     };
     steps.then(remove_force_flag(etcd)).then_start(last)
 }
