@@ -1,7 +1,6 @@
 //! The words of next steps that depend on the installation.
 
 use std::fmt::Display;
-use std::path::Path;
 
 use super::manuals::{Manual, Procedure};
 use super::row::Repairs;
@@ -10,7 +9,6 @@ use crate::advice::next_step::{Means, NextStep};
 use crate::advice::setting::AdvisedSetting;
 use crate::model::host::local_etcd::CertificateFile;
 use crate::model::installation::{Installation, InstallationKind};
-use crate::model::text::quoted_path;
 use crate::model::{Sentence, UntrustedText};
 
 impl Installation {
@@ -67,16 +65,15 @@ impl Installation {
         words.to_string()
     }
 
-    /// Returns the words of a step that makes etcd use the data directory `path`.
-    pub fn data_dir_advice(&self, path: &Path) -> String {
+    /// Returns the words of a step that makes etcd use the data directory `path`, which is already quoted.
+    pub fn data_dir_advice(&self, path: &str) -> String {
+        if self.kind.is_managed() {
+            return format!("make {} use {path}", self.row().name);
+        }
         match self.kind {
-            InstallationKind::Kubeadm => {
-                format!("set the hostPath for its --data-dir to {}", quoted_path(path))
-            }
-            InstallationKind::Docker | InstallationKind::Podman => {
-                format!("create the container again, with {} as the volume for its data", quoted_path(path))
-            }
-            _ => format!("set its --data-dir to {}", quoted_path(path)),
+            InstallationKind::Kubeadm => format!("set the hostPath for its --data-dir to {path}"),
+            InstallationKind::Docker | InstallationKind::Podman => format!("mount {path} as its data volume"),
+            _ => format!("set its --data-dir to {path}"),
         }
     }
 

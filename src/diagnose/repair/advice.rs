@@ -25,7 +25,7 @@ use super::copies::{
     copy_first, describe_file, diagnose_again, diagnose_members, diagnose_on, labels, list_copies,
     search_files, search_members,
 };
-use super::empty_start::{describe_new_path, search_before_empty_start};
+use super::empty_start::search_before_empty_start;
 use super::members::{peer_port, stop_etcd_step};
 use crate::advice::change::{Change, harmless};
 use crate::advice::installation::Procedure;
@@ -454,7 +454,7 @@ fn advise_put_back(installation: &Installation, unused: &UnusedData, loss: &str)
         let command = format!("mv -T --backup=numbered {path} {}", quoted_path(original));
         return Change::new(format!("move its data back{loss}")).by_shell(command);
     }
-    Change::new(describe_new_path(installation, &path) + loss)
+    Change::new(installation.data_dir_advice(&path) + loss)
 }
 
 fn advise_rebuild(own: &OwnMember) -> NextStep {

@@ -14,7 +14,6 @@ use crate::advice::change::{Change, harmless};
 use crate::advice::copy_table::CopyRow;
 use crate::advice::next_step::NextStep;
 use crate::model::host::repair::{NearbyData, OwnData, RepairEvidence};
-use crate::model::installation::{Installation, InstallationKind};
 use crate::model::text::quoted_path;
 
 const FIND_DATA: &str = "find / -path /proc -prune -o -path '*/member/wal' -print";
@@ -54,18 +53,7 @@ fn search(evidence: &RepairEvidence) -> NextStep {
 }
 
 fn use_path(evidence: &RepairEvidence, path: &str) -> Change {
-    Change::new(describe_new_path(&evidence.own.setup.installation, path) + ", and diagnose again")
-}
-
-/// Returns the words of the step that makes etcd use the data directory `path`.
-pub(super) fn describe_new_path(installation: &Installation, path: &str) -> String {
-    if installation.kind == InstallationKind::Kubeadm {
-        return format!("set the hostPath for its --data-dir to {path}");
-    }
-    if installation.kind.is_managed() {
-        return format!("make {} use {path}", installation.row().name);
-    }
-    format!("set its --data-dir to {path}")
+    Change::new(evidence.own.setup.installation.data_dir_advice(path) + ", and diagnose again")
 }
 
 fn is_usable(evidence: &RepairEvidence, data: &NearbyData) -> bool {

@@ -50,7 +50,7 @@ fn damage_and_loss_are_named(distribution: Distribution, log: &str) {
     host.try_run("etcdtop recover quorum --yes")
         .expect_code(3)
         .expect_text(manual(Procedure::RecoverQuorum))
-        .expect_text("The repair that loses least")
+        .expect_text("this repair loses least")
         .expect_text(replace);
 }
 

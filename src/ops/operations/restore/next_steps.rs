@@ -21,7 +21,8 @@ impl MemberRestore {
         stop_for_copy(&member.setup.installation()).then(self.point_at_copy(member))
     }
 
-    /// Returns all steps after the restore. The old cluster has the members `left_out`, and the new one does not.
+    /// Returns the steps after the restore of all members.
+    /// The old cluster has the members `left_out`, and the new one does not.
     pub(super) fn steps_after(&self, left_out: &Sentence) -> NextStep {
         let start = match &self.untouched_member {
             Some(member) => {
@@ -29,12 +30,10 @@ impl MemberRestore {
                 if installation.kind.is_managed() {
                     return stop_for_copy(&installation);
                 }
-                let prepare = self.restore_others().then(stop_for_copy(&installation));
-                prepare
-                    .then(self.point_at_copy(member))
-                    .then_start(self.on_new_hosts(installation.stopped().start_advice()))
+                let start = self.on_new_hosts(installation.stopped().start_advice());
+                self.steps_to_use_copy().then_start(start)
             }
-            None => self.restore_others().then(self.start_in_place()),
+            None => self.start_in_place(),
         };
         let next = start.then(self.check_result()).then(self.clear_alarms()).then(self.restart_kubernetes());
         next.then(self.add_others(left_out)).with_flags(&self.connection_after())
@@ -45,7 +44,8 @@ impl MemberRestore {
         format!("etcdtop {}", self.arguments_for(member))
     }
 
-    fn restore_others(&self) -> NextStep {
+    /// Returns the steps that restore the members of the other hosts.
+    pub(super) fn restore_others(&self) -> NextStep {
         let mut next = NextStep::default();
         if self.members.len() > 1 {
             next = harmless!(
@@ -71,7 +71,7 @@ impl MemberRestore {
             let command = format!("chown --reference={old} {new} && chown -R --reference={old} {new}/member");
             steps = Change::new("give the directory to the user of etcd").by_shell(command);
         }
-        steps = steps.then(Change::new(installation.data_dir_advice(&self.data.path)));
+        steps = steps.then(Change::new(installation.data_dir_advice(&quoted_path(&self.data.path))));
         // With its old WAL, etcd 3.5 starts as the old cluster, without the keys of the snapshot.
         if let Some(wal) = &self.wal_dir {
             steps = steps.then(Change::new(format!("set its --wal-dir to {}", quoted_path(wal))));

@@ -70,6 +70,9 @@ pub struct RestoreReport {
     pub revision: Option<Revision>,
     pub cluster_id: Option<ClusterId>,
     pub other_members: Vec<RestoreCommand>,
+    /// `other_members` as steps, which come before `next`.
+    #[serde(skip)]
+    pub on_other_hosts: NextStep,
     #[serde(serialize_with = "serialize_steps")]
     pub next: NextStep,
     /// The steps with which the plan ends.
@@ -200,6 +203,7 @@ impl RestoreReport {
         let id = restore.id.to_string();
         let commands = restore.other_names().map(|name| (name.clone(), restore.command_for(name)));
         self.other_members = commands.map(|(member, command)| RestoreCommand { member, command }).collect();
+        self.on_other_hosts = restore.restore_others();
         self.next = restore.steps_after(&self.left_out);
         if restore.untouched_member.is_none() {
             let wal = restore.wal_dir.as_ref().map(|wal| format!(" and {}/restore-{id}", wal.display()));

@@ -60,7 +60,7 @@ pub(super) fn format_result(report: &RestoreReport, result: String) -> TextRepor
     if let Some(directories) = &report.old_data {
         text.row(Tone::Quiet, "old data", directories.as_str());
     }
-    text.steps(&report.next, &ConnectionFlags::unknown());
+    text.steps(&report.on_other_hosts.clone().then(report.next.clone()), &ConnectionFlags::unknown());
     text
 }
 
