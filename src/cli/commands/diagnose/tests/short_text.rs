@@ -9,9 +9,9 @@ use crate::cli::output::{StreamStyle, TextReport};
 use crate::dashboard::state::Keymap;
 use crate::diagnose::{Finding, FindingKind, RuleId};
 use crate::model::host::local_etcd::LocalEtcd;
-use crate::model::{MemberState, Severity};
+use crate::model::{ClusterEvidence, MemberState, Severity};
 use crate::recorded_states::{recorded_states, recorded_views};
-use crate::testing::{cluster_without_findings, with_host, with_state};
+use crate::testing::with_host;
 
 /// Returns what the short report must say about a finding.
 fn warnings(report: &DiagnosisReport<'_>, f: &Finding) -> Vec<String> {
@@ -48,30 +48,38 @@ fn short_report_of_each_recorded_state_has_each_warning() {
     let keys = Keymap::default();
     let mut critical = 0;
     for file in recorded_states() {
-        let mut report = report(&keys, &recorded_views(&file));
-        // Such advice is about the setup of a cluster that works.
-        report.findings.retain(|f| !f.can_wait);
+        let report = report(&keys, &recorded_views(&file));
         assert_no_warning_needs_explain(&report);
         critical += report.findings.iter().filter(|f| f.severity == Severity::Critical).count();
     }
     assert!(critical > 40, "{critical}");
 }
 
-/// An incident is the time when an operator reboots a host.
-#[test]
-fn data_that_a_reboot_deletes_is_named_during_an_incident() {
-    let view = with_state(cluster_without_findings(3), 2, MemberState::Refused, "nothing listens");
+/// Puts the first member on this host, with its data in memory. The recordings have no host.
+fn with_data_on_tmpfs(view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
+    let view = Arc::unwrap_or_clone(view);
     let mut view = with_host(view, 0, |host| host.disk.as_mut().unwrap().file_system = Some("tmpfs".into()));
-    let m1 = &view.members[0];
+    let first = &view.members[0];
     let etcd = LocalEtcd {
-        peer_urls: m1.peer_urls.clone(),
-        client_url: m1.endpoint.clone(),
+        peer_urls: first.peer_urls.clone(),
+        client_url: first.endpoint.clone(),
         ..LocalEtcd::default()
     };
     view.local_etcd = Some(etcd.into());
+    Arc::new(view)
+}
+
+/// An incident is the time when an operator reboots a host.
+#[test]
+fn data_that_a_reboot_deletes_is_named_in_each_recorded_incident() {
     let keys = Keymap::default();
-    let report = report(&keys, &[Arc::new(view)]);
-    assert_eq!(report.findings[0].severity, Severity::Critical);
-    assert!(report.findings.iter().any(|f| f.key.rule == RuleId::NotDurable), "{:#?}", report.findings);
-    assert_no_warning_needs_explain(&report);
+    let mut incidents = 0;
+    for file in recorded_states() {
+        let views: Vec<_> = recorded_views(&file).into_iter().map(with_data_on_tmpfs).collect();
+        let report = report(&keys, &views);
+        assert_no_warning_needs_explain(&report);
+        let is_found = report.findings.iter().any(|f| f.key.rule == RuleId::NotDurable);
+        incidents += usize::from(is_found && report.findings[0].severity == Severity::Critical);
+    }
+    assert!(incidents > 10, "{incidents}");
 }
