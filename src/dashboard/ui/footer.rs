@@ -77,7 +77,7 @@ fn helpful_actions(state: &State) -> Vec<&'static Action> {
         ids.push(ActionId::Show(Screen::Log));
     }
     if let Some(finding) = finding
-        && let Some(next) = state.step_action(&state.shown_steps(finding))
+        && let Some(next) = state.action_of_finding(finding)
     {
         // Outside an incident, the keys for the daily work keep their places.
         let is_main_key = screen_keys(state).iter().take(MAIN_KEYS).contains(&next);

@@ -1,11 +1,51 @@
-//! The finding that rows 2 and 3 show.
+//! What rows 2 and 3 show.
 
-use super::operation_progress::shown_defragmentations;
+use super::operation_progress::{OperationProgress, shown_defragmentations};
 use super::watched_run::WatchedRun;
 use crate::advice::next_step::Action;
 use crate::dashboard::state::State;
 use crate::diagnose::{Finding, FindingKind};
 use crate::model::Severity;
+use crate::ops::journal::operation::Operation;
+use crate::ops::journal::other_operation::OtherOperation;
+use crate::ops::table::StepKind;
+
+pub enum HeaderSubject<'a> {
+    Finding(&'a Finding),
+    OtherOperation(Box<OtherOperation>),
+    WatchedRun(WatchedRun),
+    OwnOperation(&'a Operation),
+    Cluster,
+}
+
+pub fn header_subject(state: &State) -> HeaderSubject<'_> {
+    let operations = &state.shown.operations;
+    if let Some(finding) = explained_finding(state) {
+        HeaderSubject::Finding(finding)
+    } else if operations.running().is_none()
+        && let Some(other) = operations.elsewhere()
+    {
+        HeaderSubject::OtherOperation(Box::new(other))
+    } else if let Some(run) = WatchedRun::on_screen(state) {
+        HeaderSubject::WatchedRun(run)
+    } else if let Some(operation) = operations.on_screen(state.screen) {
+        HeaderSubject::OwnOperation(operation)
+    } else {
+        HeaderSubject::Cluster
+    }
+}
+
+pub fn has_deleted_keys(state: &State, operation: &Operation) -> bool {
+    let progress = OperationProgress::new(&state.shown, operation);
+    progress.steps.iter().any(|step| step.is_done() && step.action.kind() == StepKind::Delete)
+}
+
+/// Returns whether the result of a deletion names the key for a compaction. That key then keeps no revision,
+/// because any other number can keep the deleted values.
+pub fn offers_full_compaction(state: &State) -> bool {
+    let HeaderSubject::OwnOperation(operation) = header_subject(state) else { return false };
+    !operation.is_running() && !state.shown.view.has_no_space() && has_deleted_keys(state, operation)
+}
 
 /// Returns `None` if all findings are notes.
 pub fn worst_problem(state: &State) -> Option<&Finding> {

@@ -33,7 +33,7 @@ impl State {
     }
 
     /// Returns `None` if no key does the step now.
-    pub fn step_action(&self, next: &NextStep) -> Option<ActionId> {
+    fn step_action(&self, next: &NextStep) -> Option<ActionId> {
         let id = action_of(next)?;
         if self.mode.has_recorded_data() && !self.has_data_for(id) {
             return None;
@@ -58,9 +58,29 @@ impl State {
     pub(in crate::dashboard::state) fn finding_with_key(&self, id: ActionId) -> Option<&Finding> {
         let has_key = |finding: &&Finding| self.step_action(&self.shown_steps(finding)) == Some(id);
         if self.is_listing_findings() {
-            return self.shown.findings.iter().chain(&self.shown.ended_findings).find(has_key);
+            return self.listed_findings().into_iter().find(has_key);
         }
         explained_finding(self).filter(has_key)
+    }
+
+    /// Returns the action of the key that does the step of `finding`.
+    /// Returns `None` if that key does another step, such as a compaction that keeps another number of revisions.
+    pub fn action_of_finding(&self, finding: &Finding) -> Option<ActionId> {
+        let id = self.step_action(&self.shown_steps(finding))?;
+        match self.finding_with_key(id) {
+            Some(other) if !has_same_step(finding, other) => None,
+            None if self.is_listing_findings() => None,
+            _ => Some(id),
+        }
+    }
+
+    /// Returns the findings of the window that explains them, in its order.
+    pub fn listed_findings(&self) -> Vec<&Finding> {
+        let opened = self.charts.evidence.as_ref().map(|shown| &shown.finding.key);
+        let mut findings: Vec<_> = self.shown.findings.iter().chain(&self.shown.ended_findings).collect();
+        findings.retain(|f| self.screen != Screen::Keys || f.is_about_keys() || Some(&f.key) == opened);
+        findings.sort_by_key(|f| (Some(&f.key) != opened, f.can_wait));
+        findings
     }
 
     /// Returns whether the window with all findings and their steps is open.
@@ -68,17 +88,21 @@ impl State {
         matches!(self.overlay, Some(Overlay::Explain { under: None, .. }))
     }
 
-    /// Returns the member that the key of [`ActionId::MoveLeader`] plans for.
+    /// Returns the member of the step that names the key of [`ActionId::MoveLeader`], or else the selected one.
     pub fn new_leader(&self) -> Option<&MemberView> {
-        match self.advised_leader() {
-            Some(advised) if !self.has_other_choice() => Some(advised),
-            _ => self.members().selected(),
+        match self.finding_with_key(ActionId::MoveLeader) {
+            Some(finding) => self.leader_of_step(finding),
+            None => self.members().selected(),
         }
     }
 
     /// Returns the member to which the header advises to move the leader.
     pub(in crate::dashboard::state) fn advised_leader(&self) -> Option<&MemberView> {
-        let Action::MoveLeader(to) = explained_finding(self)?.next.action()? else { return None };
+        self.leader_of_step(explained_finding(self)?)
+    }
+
+    fn leader_of_step(&self, finding: &Finding) -> Option<&MemberView> {
+        let Action::MoveLeader(to) = finding.next.action()? else { return None };
         self.member_with_argument(to)
     }
 
@@ -102,6 +126,12 @@ impl State {
             _ => true,
         }
     }
+}
+
+fn has_same_step(finding: &Finding, other: &Finding) -> bool {
+    let action = finding.next.action();
+    // The Host screen opens with the member of the finding.
+    action == other.next.action() && (action != Some(&Action::ShowHost) || finding.members == other.members)
 }
 
 #[cfg(test)]

@@ -5,8 +5,7 @@ use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::overlay::confirmation::DialogResult;
 use crate::dashboard::state::overlay::member_menu::{self, MemberMenu};
 use crate::dashboard::state::overlay::plan::PlanDialog;
-use crate::dashboard::state::queries::header_finding::explained_finding;
-use crate::dashboard::state::queries::operation_progress::OperationProgress;
+use crate::dashboard::state::queries::header_finding::offers_full_compaction;
 use crate::dashboard::state::{ActionId, Effect, Key, Observation, State};
 use crate::model::MemberId;
 use crate::model::cluster::hashes::HashCheck;
@@ -15,13 +14,11 @@ use crate::ops::journal::history::PastOperation;
 use crate::ops::journal::operation::Operation;
 use crate::ops::plan::planner::PlanInput;
 use crate::ops::plan::{DefragOptions, KeepRevisions, PlanRequest, VerifyLevel};
-use crate::ops::table::StepKind;
 
 pub(super) fn open(state: &mut State, id: ActionId) {
     let view = &state.newest().view;
     let request = match id {
-        // The header says "compact (keep 0)". Any other number can keep the deleted values.
-        ActionId::Compact if shows_deletion(state) => PlanRequest::Compact(KeepRevisions::Last(0)),
+        ActionId::Compact if offers_full_compaction(state) => PlanRequest::Compact(KeepRevisions::Last(0)),
         ActionId::Compact => PlanRequest::Compact(KeepRevisions::Last(view.revisions_to_keep())),
         ActionId::RollingDefrag => PlanRequest::Defragment(DefragOptions::default()),
         ActionId::Snapshot => {
@@ -39,15 +36,6 @@ pub(super) fn open(state: &mut State, id: ActionId) {
         }
     };
     open_request(state, request, None);
-}
-
-/// Returns whether the header says how to free the space of deleted keys with a compaction.
-fn shows_deletion(state: &State) -> bool {
-    let Some(operation) = state.shown.operations.on_screen(state.screen) else { return false };
-    let mut steps = OperationProgress::new(&state.shown, operation).steps.into_iter();
-    explained_finding(state).is_none()
-        && !state.shown.view.has_no_space()
-        && steps.any(|step| step.is_done() && step.action.kind() == StepKind::Delete)
 }
 
 pub(super) fn open_member_menu(state: &mut State) {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use itertools::Itertools;
 use ratatui::layout::Rect;
 
 use super::plan_details;
@@ -10,7 +9,7 @@ use super::window::{draw_page, page_columns, page_keys};
 use crate::advice::copy_table::format_copies;
 use crate::advice::next_step::Reader;
 use crate::dashboard::state::overlay::Overlay;
-use crate::dashboard::state::{ActionId, Screen, State};
+use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::panes::operation::instructions::{self, wrap_guide};
 use crate::dashboard::ui::panes::worst_finding::{connection, current_steps};
 use crate::dashboard::ui::screens;
@@ -37,11 +36,7 @@ struct ListSection<'a> {
 fn list_sections(state: &State, columns: u16) -> Vec<ListSection<'_>> {
     let guide = sections([(instructions::TITLE, wrap_guide(state, instructions::pending(state), columns))]);
     let mut all = vec![ListSection { lines: guide, ..ListSection::default() }];
-    let opened = state.charts.evidence.as_ref().map(|shown| &shown.finding.key);
-    let mut findings = state.shown.findings.iter().chain(&state.shown.ended_findings).collect_vec();
-    findings.retain(|f| state.screen != Screen::Keys || f.is_about_keys() || Some(&f.key) == opened);
-    findings.sort_by_key(|f| (Some(&f.key) != opened, f.can_wait));
-    for f in findings {
+    for f in state.listed_findings() {
         let mut details =
             labelled("evidence", f.all_evidence().iter().map(|line| render(state, line)), columns);
         details.extend(labelled("why", [muted(f.meaning)].into_iter(), columns));

@@ -21,8 +21,7 @@ use ratatui::layout::{Layout, Margin, Rect};
 use super::no_cluster;
 use super::operation::summary;
 use super::worst_finding;
-use crate::dashboard::state::queries::header_finding::{explained_finding, worst_problem};
-use crate::dashboard::state::queries::watched_run::WatchedRun;
+use crate::dashboard::state::queries::header_finding::{HeaderSubject, header_subject, worst_problem};
 use crate::dashboard::state::update::AGE_STEP;
 use crate::dashboard::state::{DashboardMode, Screen, State};
 use crate::dashboard::ui::style::{BADGE, Mark};
@@ -88,22 +87,19 @@ fn earlier_time(state: &State) -> Option<String> {
 pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     let [first, rest] = draw_clock(state, area, surface);
     surface.line(first, verdict_line(state, first.width));
-    let operations = &state.shown.operations;
     if no_cluster::is_shown(state) && !state.shown.findings.is_empty() {
         // The pane below has the findings and their steps.
         surface.line(rest, muted(&state.session.origin));
-    } else if let Some(finding) = explained_finding(state) {
-        surface.lines(rest, worst_finding::lines(state, finding, rest.width));
-    } else if operations.running().is_none()
-        && let Some(other) = operations.elsewhere()
-    {
-        summary::draw_other(state, rest, surface, &other);
-    } else if let Some(run) = WatchedRun::on_screen(state) {
-        surface.lines(rest, summary::watched_lines(state, &run));
-    } else if let Some(operation) = operations.on_screen(state.screen) {
-        summary::draw_own(state, rest, surface, operation);
     } else {
-        surface.lines(rest, cluster_lines(state, rest.width));
+        match header_subject(state) {
+            HeaderSubject::Finding(finding) => {
+                surface.lines(rest, worst_finding::lines(state, finding, rest.width))
+            }
+            HeaderSubject::OtherOperation(other) => summary::draw_other(state, rest, surface, &other),
+            HeaderSubject::WatchedRun(run) => surface.lines(rest, summary::watched_lines(state, &run)),
+            HeaderSubject::OwnOperation(operation) => summary::draw_own(state, rest, surface, operation),
+            HeaderSubject::Cluster => surface.lines(rest, cluster_lines(state, rest.width)),
+        }
     }
     if let Some(finding) = finding_during_operation(state) {
         let last = rest.rows().next_back().unwrap_or_default();

@@ -42,7 +42,7 @@ pub fn lines(state: &State, finding: &Finding, columns: u16) -> Vec<StyledLine> 
 /// Returns the steps of a finding, and the key of their action if that is possible now.
 pub fn current_steps(state: &State, finding: &Finding) -> (NextStep, Option<String>) {
     let next = state.shown_steps(finding);
-    let key = state.step_action(&next).and_then(|id| possible_key(state, id));
+    let key = state.action_of_finding(finding).and_then(|id| possible_key(state, id));
     (next, key)
 }
 

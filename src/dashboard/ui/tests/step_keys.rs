@@ -1,5 +1,7 @@
 //! The key that a step names does that step, on every screen and in the list of findings.
 
+use std::time::Duration;
+
 use strum::VariantArray;
 
 use super::{latency, no_space, press, send_view, snapshot_directory, state, text};
@@ -177,6 +179,36 @@ fn selection_wins_only_if_the_user_has_moved_it_since_the_advice() {
 }
 
 #[test]
+fn key_of_two_findings_stands_only_at_the_step_that_it_does() {
+    let finding = |keep, can_wait| {
+        let next = harmless!("keep {keep}").by_action(Action::Compact(keep));
+        let mut f = Finding::new(RuleId::Settings, None, Severity::Note, "a problem", next, "");
+        f.can_wait = can_wait;
+        f
+    };
+    let mut s = state(&[healthy(3)]);
+    // The list has advice that can wait at its end.
+    s.shown.findings = vec![finding(0, true), finding(7, false), finding(7, false), finding(9, false)];
+    press(&mut s, "e");
+    let shown = text(&mut s, 120, 40);
+    assert_eq!(
+        [shown.matches("press c: ").count(), shown.matches("press c: keep 7").count()],
+        [2, 2],
+        "{shown}"
+    );
+    press(&mut s, "c");
+    assert_eq!(request(&s), Some(&PlanRequest::Compact(KeepRevisions::Last(7))));
+}
+
+#[test]
+fn finding_that_the_list_leaves_out_gets_no_key() {
+    let mut s = dashboard(Screen::Keys);
+    advise(&mut s, Action::Compact(0), Severity::Note);
+    press(&mut s, "e c");
+    assert_eq!(request(&s), None);
+}
+
+#[test]
 fn new_advice_ends_the_choice_of_the_user() {
     let mut s = state(&[healthy(3)]);
     advise(&mut s, Action::MoveLeader("m2".into()), Severity::Warning);
@@ -207,18 +239,27 @@ fn step_of_nospace_does_not_disarm_corrupt() {
 }
 
 #[test]
-fn key_after_a_deletion_keeps_no_revision_as_the_header_says() {
-    let mut s = state(&[healthy(3)]);
-    let plan = defrag_plan(&s.shown.view, &PlanRequest::Delete(delete_request(b"jobs/")));
+fn key_after_a_deletion_keeps_no_revision_only_while_the_screen_says_so() {
+    let mut start = state(&[healthy(3)]);
+    let plan = defrag_plan(&start.shown.view, &PlanRequest::Delete(delete_request(b"jobs/")));
     let mut operation = Operation::new(plan, test_time());
     for (_, step) in &mut operation.steps {
         *step = StepState::Ended(StepOutcome::Done, StepStats::default());
     }
-    operation.end = Some((OperationOutcome::Done, test_time()));
-    s.shown.operations.operation = Some(operation);
-    assert!(text(&mut s, 120, 40).contains("c compact (keep 0)"), "{}", text(&mut s, 120, 40));
-    press(&mut s, "c");
-    assert_eq!(request(&s), Some(&PlanRequest::Compact(KeepRevisions::Last(0))));
+    operation.end = Some((OperationOutcome::Done, test_time() - Duration::from_secs(1)));
+    start.shown.operations.operation = Some(operation);
+    let mut below_finding = start.clone();
+    advise(&mut below_finding, Action::ShowLog, Severity::Critical);
+    let mut closed = start.clone();
+    press(&mut closed, "esc");
+    for (mut s, keeps_none) in [(start, true), (below_finding, false), (closed, false)] {
+        let shown = text(&mut s, 160, 40);
+        assert_eq!(shown.contains("c compact (keep 0)"), keeps_none, "{shown}");
+        press(&mut s, "c");
+        let keep = if keeps_none { 0 } else { s.shown.view.revisions_to_keep() };
+        assert_eq!(keep == 0, keeps_none);
+        assert_eq!(request(&s), Some(&PlanRequest::Compact(KeepRevisions::Last(keep))), "{shown}");
+    }
 }
 
 #[test]

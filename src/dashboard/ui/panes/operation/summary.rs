@@ -8,6 +8,7 @@ use ratatui::widgets::LineGauge;
 
 use super::instructions;
 use crate::dashboard::state::observation::snapshot_directory::name_of;
+use crate::dashboard::state::queries::header_finding::{has_deleted_keys, offers_full_compaction};
 use crate::dashboard::state::queries::operation_progress::{OperationProgress, StepProgress};
 use crate::dashboard::state::queries::watched_run::WatchedRun;
 use crate::dashboard::state::{ActionId, State};
@@ -26,7 +27,7 @@ use crate::ops::Progress;
 use crate::ops::journal::OperationOutcome;
 use crate::ops::journal::operation::{Operation, StepState};
 use crate::ops::journal::other_operation::OtherOperation;
-use crate::ops::plan::{PlanRequest, StepAction};
+use crate::ops::plan::PlanRequest;
 use crate::ops::table::StepKind;
 
 const MAX_GAUGE_WIDTH: u16 = 48;
@@ -254,7 +255,7 @@ fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<S
     if progress.defragmentations().any(StepProgress::is_done) {
         parts.push(sentence!("{} reclaimed", progress.reclaimed().to_string()));
     }
-    if progress.steps.iter().any(|s| s.is_done() && matches!(s.action, StepAction::Delete { .. })) {
+    if has_deleted_keys(state, operation) {
         parts.push(how_to_free_space(state));
     }
     // After a recovery this matters more than the notes, which the log has.
@@ -272,6 +273,9 @@ fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<S
 fn how_to_free_space(state: &State) -> Sentence {
     if state.shown.view.has_no_space() {
         return sentence!("to free the space: {} recover", key_of(state, ActionId::Recover));
+    }
+    if !offers_full_compaction(state) {
+        return "to free the space: compact with keep 0, then defragment".into();
     }
     sentence!(
         "to free the space: {} compact (keep 0), {} defragment",
