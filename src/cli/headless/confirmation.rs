@@ -129,6 +129,10 @@ async fn ask_at_prompt(plan: &Plan, evidence: &ClusterEvidence) -> Result<String
         Some(name) if name == plan.cluster_name => {
             prompt::name_question(&format!("the cluster name ({name})"))
         }
+        // No other row of the plan has the id.
+        Some(name) if evidence.members.iter().filter_map(|m| m.id).any(|id| id.to_string() == name) => {
+            prompt::name_question(&format!("the member id ({name})"))
+        }
         Some(name) => prompt::name_question(name),
         None => prompt::START_QUESTION.into(),
     };
