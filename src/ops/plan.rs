@@ -171,12 +171,11 @@ pub struct Plan {
     pub title: Sentence,
     /// What it does to the cluster, one sentence each.
     pub consequences: Vec<Sentence>,
-    /// The consequences that say where the data is. Each text of the plan has them, also a refusal.
-    /// No file stores them twice.
-    #[serde(skip)]
+    /// Where the data is afterwards. Each text of the plan has these sentences, also a refusal.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub data_consequences: Vec<Sentence>,
-    /// The consequences that are rows of a table of copies.
-    #[serde(skip)]
+    /// The table of copies, if the plan can lose the best one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub copy_rows: Vec<Sentence>,
     pub steps: Vec<Step>,
     /// How the user starts a new member after it was added, line by line.

@@ -38,8 +38,7 @@ impl PlanText {
         };
         layout.source.table(plan.copy_rows.iter().map(Sentence::to_string).collect());
         if self.is_explained {
-            layout.effect =
-                plan.consequences.iter().filter(|text| !plan.copy_rows.contains(text)).cloned().collect();
+            layout.effect = [plan.consequences.as_slice(), &plan.data_consequences].concat();
             layout.effect.extend(plan.confirm_reason.as_ref().map(as_sentence));
         } else if form != PlanForm::Started || plan.changes_cluster() {
             self.add_short_effect(&mut layout, plan, form);
@@ -77,7 +76,7 @@ impl PlanText {
     }
 
     fn add_short_effect(&self, layout: &mut PlanLayout<'_>, plan: &Plan, form: PlanForm) {
-        let summary = if plan.can_lose_data() { &mut layout.loss } else { &mut layout.effect };
+        let summary = if plan.can_cause_loss() { &mut layout.loss } else { &mut layout.effect };
         summary.extend_from_slice(&self.effect.summary);
         layout.loss.extend_from_slice(&plan.data_consequences);
         layout.loss.extend(plan.describe_risk().map(as_sentence));

@@ -246,8 +246,7 @@ impl<'a> PlanBuilder<'a> {
 
     /// See [`Plan::data_consequences`].
     pub fn add_data_consequence(&mut self, consequence: Sentence) {
-        self.plan.data_consequences.push(consequence.clone());
-        self.add_consequence(consequence);
+        self.plan.data_consequences.push(consequence);
     }
 
     pub fn step(&mut self, action: StepAction, title: impl Into<Sentence>, etcdctl: String) {

@@ -10,6 +10,7 @@ use crate::model::units::quantity;
 use crate::model::{Bytes, ClusterView, Sentence, sentence};
 use crate::ops::operations::compact::count_removed;
 use crate::ops::operations::defrag::leader::describe_leader_effect;
+use crate::ops::operations::member::MemberRequest;
 use crate::ops::table::StepKind;
 use crate::ops::table::properties::Scope;
 
@@ -17,8 +18,7 @@ use crate::ops::table::properties::Scope;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PlanEffect {
     pub summary: Vec<Sentence>,
-    /// The consequences that are neither in `summary` nor in [`Plan::describe_data`].
-    /// A dialog has them only in its details.
+    /// The consequences that are not in `summary`. A dialog has them only in its details.
     pub remarks: Vec<Sentence>,
 }
 
@@ -34,22 +34,18 @@ impl Plan {
             effect.remarks.extend(describe_leader_effect(self, view).map(Sentence::from));
             return effect;
         }
-        let data = self.describe_data();
-        let mut others = consequences.iter().filter(|text| !data.contains(text));
+        let mut others = consequences.iter();
         effect.summary.push(Sentence::join(others.by_ref().take(2), " "));
         effect.remarks = others.cloned().collect();
         effect
     }
 
-    /// Returns where the old data stays, and which copies it has.
-    pub fn describe_data(&self) -> Vec<Sentence> {
-        [self.data_consequences.as_slice(), &self.copy_rows].concat()
-    }
-
-    /// Returns whether it can lose data or a member. A refusal then shows the effect too, because the user
-    /// may do the same with another tool.
-    pub fn can_lose_data(&self) -> bool {
-        self.has_step(StepKind::Compact) || self.describe_risk().is_some()
+    /// Returns whether it can lose data, a member or the quorum. A refusal then shows the effect too, because
+    /// the user may do the same with another tool.
+    pub fn can_cause_loss(&self) -> bool {
+        self.has_step(StepKind::Compact)
+            || self.describe_risk().is_some()
+            || matches!(self.request, PlanRequest::Member(MemberRequest::AddVoter { .. }))
     }
 
     /// Returns why the name must be typed. The summary of a plan that frees space already says that.
@@ -63,7 +59,7 @@ impl Plan {
     /// Returns the directory of the snapshot that keeps what the later steps remove.
     pub fn backup_directory(&self) -> Option<&Path> {
         match &self.steps.first()?.action {
-            StepAction::Snapshot { file, .. } if self.can_lose_data() => file.parent(),
+            StepAction::Snapshot { file, .. } if self.can_cause_loss() => file.parent(),
             _ => None,
         }
     }

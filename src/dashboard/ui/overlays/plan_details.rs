@@ -24,7 +24,8 @@ use crate::ops::table::StepKind;
 /// Wrapped to `columns`.
 pub fn lines(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine> {
     let plan = &dialog.plan;
-    let effects = plan.consequences.iter().flat_map(|text| hang("  ", render(state, text), columns));
+    let effects = plan.consequences.iter().chain(&plan.data_consequences).chain(&plan.copy_rows);
+    let effects = effects.flat_map(|text| hang("  ", render(state, text), columns));
     let mut checks = Vec::new();
     for (result, mark) in [
         (CheckResult::Block, Mark::Critical),

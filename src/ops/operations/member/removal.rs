@@ -29,9 +29,7 @@ use crate::ops::plan::conditions::Refusal;
 impl PlanBuilder<'_> {
     fn show_copies(&mut self, rows: &[CopyRow]) {
         for line in format_copies(rows, true) {
-            let row = sentence!(" {line}");
-            self.plan.copy_rows.push(row.clone());
-            self.add_consequence(row);
+            self.plan.copy_rows.push(sentence!(" {line}"));
         }
     }
 

@@ -49,7 +49,12 @@ fn each_plan_has_the_words_of_its_kind() {
                 );
             }
             let lines = plan.checks.into_iter().map(|check| check.line);
-            texts.extend(lines.chain(plan.consequences).map(|line| (kind, line.to_string())));
+            texts.extend(
+                lines
+                    .chain(plan.consequences)
+                    .chain(plan.data_consequences)
+                    .map(|line| (kind, line.to_string())),
+            );
             texts.extend(plan.instructions.iter().map(|line| (kind, line.to_string())));
         }
         let Repairs::Guided { restore } = kind.row().repairs else { continue };
@@ -79,10 +84,10 @@ fn replacement_is_refused_with_the_manual_if_the_kind_has_one() {
                 assert!(blocked.is_some_and(|line| line.ends_with(&manual.to_string())), "{kind}: {plan:?}");
                 assert!(plan.steps.is_empty() && plan.instructions.is_empty(), "{kind}: {plan:?}");
                 let newest = view.describe_newest_member().unwrap().to_string();
-                assert!(plan.consequences[0].contains(&newest), "{kind}: {plan:?}");
+                assert!(plan.data_consequences[0].contains(&newest), "{kind}: {plan:?}");
                 view.members[2].state = MemberState::Ok;
                 let plan = plan_for(&view, &replace_request(&view.members[2]));
-                assert!(plan.consequences.is_empty(), "{kind}: {plan:?}");
+                assert!(plan.data_consequences.is_empty(), "{kind}: {plan:?}");
             }
             None => assert!(blocked.is_none() && plan.steps.len() == 3, "{kind}: {plan:?}"),
         }
