@@ -93,7 +93,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     } else {
         match header_subject(state) {
             HeaderSubject::Finding(finding) => {
-                surface.lines(rest, worst_finding::lines(state, finding, rest.width))
+                surface.lines(rest, worst_finding::lines(state, finding, rest.width));
             }
             HeaderSubject::OtherOperation(other) => summary::draw_other(state, rest, surface, &other),
             HeaderSubject::WatchedRun(run) => surface.lines(rest, summary::watched_lines(state, &run)),
