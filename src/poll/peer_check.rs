@@ -31,10 +31,10 @@ use crate::etcd::http::HttpConnection;
 use crate::etcd::probe::{port_state, probe_peer_port};
 use crate::etcd::{Connection, ConnectionOptions, Dialer, TlsFiles};
 use crate::host::RememberedState;
-use crate::model::endpoint::is_loopback_url;
+use crate::model::endpoint::{is_loopback_url, parse_urls};
 use crate::model::host::local_etcd::PeerCredentials;
 use crate::model::host::peer_probe::PortState;
-use crate::model::host::repair::{OwnRole, PeerState, RepairEvidence, RunningEtcd};
+use crate::model::host::repair::{OwnMember, OwnRole, PeerState, RepairEvidence, RunningEtcd};
 use crate::model::installation::LocalContainer;
 use crate::model::membership::MemberRecord;
 use crate::model::{ClusterId, ClusterView, Endpoint, MemberStatus, UntrustedText, WriteSample};
@@ -108,9 +108,19 @@ impl PeerCheckOptions {
         let own = &mut evidence.own;
         let has_leader = match self.ask_client_urls(&own.client_urls, credentials).await {
             Some(reply) => Some(reply.status.member_id) == own.id && reply.status.leader.is_some(),
-            None => false,
+            None => self.is_own_member_healthy(own, credentials).await,
         };
         own.has_quorum = has_leader && own.role == OwnRole::Voter;
+    }
+
+    /// `Status` can need a password, and `/health` needs none.
+    async fn is_own_member_healthy(&self, own: &OwnMember, credentials: Option<&PeerCredentials>) -> bool {
+        let peer_urls = parse_urls(&own.peer_urls);
+        // Another host can be a load balancer.
+        let is_direct =
+            |url: &Endpoint| url.is_loopback() || peer_urls.iter().any(|peer| peer.host() == url.host());
+        let Some(url) = parse_urls(&own.client_urls).into_iter().find(is_direct) else { return false };
+        is_healthy(self.client_options(credentials), &url).await
     }
 
     async fn ask_member(
@@ -190,14 +200,15 @@ impl PeerCheckOptions {
     /// succeeds only with a leader and without an alarm.
     pub(crate) async fn ask_for_health(&self, evidence: &mut RepairEvidence) {
         // etcd counts and logs each failed check.
-        if !evidence.has_running_majority() {
+        if !evidence.own.has_quorum && !evidence.has_running_majority() {
             return;
         }
         let voters = evidence.peers.iter_mut().filter(|peer| !peer.record.is_learner);
         let checks = voters.map(async |peer| {
             if let PeerState::Running(etcd) = &mut peer.state
                 && etcd.revision.is_none()
-                && self.is_healthy(&peer.record).await
+                && let Some(url) = direct_client_url(&peer.record)
+                && is_healthy(self.client.clone(), &url).await
             {
                 etcd.has_leader = Some(true);
             }
@@ -205,11 +216,10 @@ impl PeerCheckOptions {
         join_all(checks).await;
     }
 
-    async fn is_healthy(&self, record: &MemberRecord) -> bool {
-        let Some(url) = direct_client_url(record) else { return false };
-        let dialer = Dialer::unchecked(self.client.clone());
-        let reply = HttpConnection::default().get(&dialer, &url, "/health", REPLY_TIMEOUT).await;
-        reply.is_ok_and(|reply| reply.status.is_success())
+    /// etcdtop finds no client certificate while a restore has stopped the static pod.
+    /// kubeadm has one CA for peers and clients.
+    fn client_options(&self, credentials: Option<&PeerCredentials>) -> ConnectionOptions {
+        self.options_with(if self.client.tls.cacert.is_none() { credentials } else { None })
     }
 
     fn options_with(&self, credentials: Option<&PeerCredentials>) -> ConnectionOptions {
@@ -226,9 +236,7 @@ impl PeerCheckOptions {
         urls: &[UntrustedText],
         credentials: Option<&PeerCredentials>,
     ) -> Option<ClientReply> {
-        // etcdtop finds no client certificate while a restore has stopped the static pod.
-        // kubeadm has one CA for peers and clients.
-        let options = self.options_with(if self.client.tls.cacert.is_none() { credentials } else { None });
+        let options = self.client_options(credentials);
         let replies = urls.iter().map(async |url| {
             let dialer = dialer_for(&options, url)?;
             let url = Endpoint::parse(url.raw()).ok()?;
@@ -239,6 +247,12 @@ impl PeerCheckOptions {
         });
         join_all(replies).await.into_iter().flatten().next()
     }
+}
+
+async fn is_healthy(options: ConnectionOptions, url: &Endpoint) -> bool {
+    let reply =
+        HttpConnection::default().get(&Dialer::unchecked(options), url, "/health", REPLY_TIMEOUT).await;
+    reply.is_ok_and(|reply| reply.status.is_success())
 }
 
 struct ClientReply {

@@ -71,7 +71,9 @@ impl Installation {
             return format!("make {} use {path}", self.row().name);
         }
         match self.kind {
-            InstallationKind::Kubeadm => format!("set the hostPath for its --data-dir to {path}"),
+            InstallationKind::Kubeadm => {
+                format!("set the hostPath of the volume etcd-data in etcd.yaml to {path}")
+            }
             InstallationKind::Docker | InstallationKind::Podman => format!("mount {path} as its data volume"),
             _ => format!("set its --data-dir to {path}"),
         }

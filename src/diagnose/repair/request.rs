@@ -7,8 +7,8 @@
 //! These block, and the first that applies is the only objection:
 //! 1. A repair without a new cluster exists:
 //!    - The disk of the data is not mounted.
-//!    - Left-out peers have a quorum, and are neither apart nor emptied.
-//!    - Left-out peers of the same cluster run, and the quorum can return with them.
+//!    - Left-out voters have a quorum, and are neither apart nor emptied.
+//!    - Left-out voters of the same cluster run, and the quorum can return with them.
 //!    - Only for a recovery: the data of this member is in another directory, it has a quorum with its peers,
 //!      or it was removed.
 //! 2. The command is for the member of another host.
@@ -19,7 +19,7 @@
 //! |---|---|---|
 //! | 3 | Recovery: the WAL has committed entries that the db lacks. | warns |
 //! | 4 | Recovery: a file or a running peer of the same cluster has a higher revision. | **blocks** |
-//! | 5 | Neither 4 nor 8, but another copy is newer, or may be. | warns |
+//! | 5 | Not 4, but another copy is newer, or may be. With 8, it must be newer than that cluster. | warns |
 //! | 6 | A left-out peer runs, and is not apart. | **blocks** |
 //! | 7 | A peer that is apart runs. | warns |
 //! | 8 | Restore: the old cluster has a quorum. | warns; the plan may refuse |
@@ -171,8 +171,12 @@ impl<'a> PeerGroups<'a> {
 
     fn conflicting_quorum(&self) -> Sentence {
         sorted_names(
-            self.conflicting.iter().filter(|p| p.has_quorum && p.relation != ClusterRelation::Emptied),
+            self.conflicting_voters().filter(|p| p.has_quorum && p.relation != ClusterRelation::Emptied),
         )
+    }
+
+    fn conflicting_voters(&self) -> impl Iterator<Item = &RunningPeer<'a>> {
+        self.conflicting.iter().filter(|p| !p.peer.record.is_learner)
     }
 
     /// Returns whether enough conflicting peers for a quorum run, but none says whether it has a leader.
@@ -199,7 +203,7 @@ pub fn check_new_cluster(evidence: &RepairEvidence, request: &ClusterRequest<'_>
     let working = check_working_cluster(evidence, request);
     if let Some(block) = check_recovery_source(evidence, request) {
         objections.push(block);
-    } else if working.is_none() {
+    } else {
         objections.extend(check_newer_copies(evidence, request));
     }
     objections.extend(check_conflicting_peers(evidence, &peers.conflicting));
@@ -218,7 +222,8 @@ pub fn check_separate_copy(evidence: &RepairEvidence, request: &ClusterRequest<'
     if let Some(quorum) = OldQuorum::find(evidence) {
         let reason =
             sentence!("{}. If you use this copy, you lose the writes that it lacks", quorum.describe());
-        return vec![quorum.to_objection(evidence, request, reason)];
+        let newer = check_newer_copies(evidence, request);
+        return newer.into_iter().chain([quorum.to_objection(evidence, request, reason)]).collect();
     }
     let mut objections = check_new_cluster(evidence, request);
     for objection in objections.iter_mut().filter(|objection| objection.kind.is_blocking()) {
@@ -326,7 +331,7 @@ fn describe_better_repair(
         return Some("this member was removed from its cluster".into());
     }
 
-    let running = sorted_names(peers.conflicting.iter().filter(|p| p.is_in_same_cluster()));
+    let running = sorted_names(peers.conflicting_voters().filter(|p| p.is_in_same_cluster()));
     if running.is_empty() {
         return None;
     }
@@ -454,8 +459,14 @@ fn check_newer_copies(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -
 }
 
 fn describe_newer_copy(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<String> {
-    if let Some(newer) = describe_newer(evidence, Some(request.revision)) {
+    // Rule 8 names the loss up to the revision of the old cluster. A cluster that has started empty lacks more.
+    let quorum = if request.is_recovery { None } else { OldQuorum::find(evidence) };
+    let named_loss = quorum.as_ref().and_then(|quorum| quorum.revision);
+    if let Some(newer) = describe_newer(evidence, named_loss.max(Some(request.revision))) {
         return Some(format!("{newer}, and the chosen data has only {}", format_revision(request.revision)));
+    }
+    if quorum.is_some_and(|quorum| !quorum.is_behind(request)) {
+        return None;
     }
     if let Some(copy) = evidence.unread_copies.iter().find(|copy| !copy.is_unpacked) {
         return Some(format!("{} may be newer", quoted_path(&copy.path)));

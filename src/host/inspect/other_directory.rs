@@ -16,21 +16,27 @@ pub(crate) fn member_with_other_directory(host: &HostFiles, path: &Path) -> Opti
     if container_with_data(host, path).is_some() {
         return None;
     }
-    let mut setups: Vec<_> =
-        stored_setups(host).chain(other_setups(host)).chain(container_clusters(host)).collect();
-    // A process that listens only on loopback is a test or a lab.
+    let with_data = |setup: EtcdSetup| {
+        let path = resolve_unless_hung(&DataDir::from_setup(host, &setup)?.path);
+        Some((setup, DataDir { path }))
+    };
+    let stored = stored_setups(host).chain(other_setups(host)).chain(container_clusters(host));
+    let mut members: Vec<_> = stored.filter_map(with_data).collect();
     let processes = etcd_processes(host);
-    setups
-        .extend(processes.iter().filter_map(EtcdSetup::from_process).filter(EtcdSetup::has_network_address));
-
-    let mut members = Vec::new();
-    for setup in setups {
-        let Some(data) = DataDir::from_setup(host, &setup) else { continue };
-        let data = DataDir { path: resolve_unless_hung(&data.path) };
-        if data.path == path {
-            return None;
-        }
-        members.push((setup, data));
+    let mut running: Vec<_> =
+        processes.iter().filter_map(EtcdSetup::from_process).filter_map(with_data).collect();
+    if running.iter().any(|(_, data)| data.path == path) {
+        return None;
     }
+    if let Some(index) = members.iter().position(|(_, data)| data.path == path) {
+        let (stored, _) = members.swap_remove(index);
+        // The user may have changed the settings, while etcd still runs with its old directory.
+        running
+            .retain(|(setup, _)| setup.name() == stored.name() && setup.client_url() == stored.client_url());
+        return Some((stored, running.pop()?.1));
+    }
+    // A process that listens only on loopback is a test or a lab.
+    running.retain(|(setup, _)| setup.has_network_address());
+    members.extend(running);
     members.into_iter().next()
 }

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
 use crate::host::Host;
+use crate::wait_for;
 
 const ALL: &str = "m1=https://10.77.0.1:2380,m2=https://10.77.0.2:2380,m3=https://10.77.0.3:2380";
 const STOP: &str = "systemctl stop etcd";
@@ -252,9 +253,11 @@ fn etcdutl_of_the_running_etcd_is_copied_before_the_stop() {
 
 #[test]
 fn new_directory_is_used_only_after_all_members_are_stopped() {
-    const NEW: &str = "/var/lib/etcd-restore";
+    // The user of etcd cannot enter the parent.
+    const NEW: &str = "/root/etcd-restore";
     let (cluster, file) = cluster_with_snapshot();
     let m1 = &cluster.hosts[0];
+    run_on(&cluster.hosts, "chmod 700 /root");
     let restore = guide_command(&file, m1, ALL, NEW);
     Printed::run(m1, &format!("{restore} --yes"), 3).expect("two clusters accept writes");
     let result = Printed::run(m1, &format!("{restore} --confirm m1"), 0).expect("a quorum on m1, m2, m3");
@@ -262,6 +265,7 @@ fn new_directory_is_used_only_after_all_members_are_stopped() {
     restore_others(&cluster, &result);
     expect_keys(&cluster.hosts, 8);
     run_on(&cluster.hosts, &result.command("To use it, first stop etcd on every host"));
+    run_on(&cluster.hosts, &result.command("On each restored host, move"));
     run_on(&cluster.hosts, &result.command("On each restored host, give"));
     let setting = result.step("On each restored host, set").text;
     let path = setting.rsplit(' ').next().unwrap().trim_end_matches('.');
@@ -277,7 +281,13 @@ fn copy_is_restored_beside_a_static_pod() {
     let (cluster, file) = cluster_with_snapshot();
     let m2 = &cluster.hosts[1];
     write_manifest(m2);
+    m2.write(
+        "/etc/kubernetes/manifests/kube-apiserver.yaml",
+        "spec: {containers: [{command: [kube-apiserver]}]}",
+    );
     let refusal = Printed::run(m2, &guide_command(&file, m2, ALL, "/var/lib/copy"), 3).expect_no_stop();
+    let refusal =
+        refusal.expect("refused  all members need the same --restore-id").expect("would stop all pods");
     let copy = refusal.command("If you only want a copy");
     let plan = Printed::run(m2, &format!("{copy} --dry-run"), 0).expect("two clusters accept writes");
     let ends = plan.steps().into_iter().map(|step| step.command.unwrap_or(step.text)).collect_vec();
@@ -289,6 +299,105 @@ fn copy_is_restored_beside_a_static_pod() {
     let report = m2.try_run(&format!("{other} --confirm x -o json")).expect_code(0).json();
     let running = report["copies"].as_array().unwrap().iter().filter(|row| row["revision"] == 17);
     assert_eq!(running.map(|row| row["place"].as_str().unwrap()).collect_vec(), ["this host", "m1", "m3"]);
-    Printed::run(m2, &format!("{copy} --confirm m2"), 0).step("Keep etcd stopped on m1, m3");
+    let result = Printed::run(m2, &format!("{copy} --confirm m2"), 0);
+    assert!(result.steps()[0].text.starts_with("If you only want a copy"), "{}", result.0);
+    result.step("Keep etcd stopped on m1, m3");
     m2.run(&etcdctl(m2, "get key8 --print-value-only | grep value"));
+}
+
+#[test]
+fn cluster_with_authentication_is_known_to_work() {
+    let (cluster, file) = cluster_with_snapshot();
+    let [m1, m2, _] = &cluster.hosts;
+    m2.run(&format!("{STOP}; {WIPE}"));
+    wait_until_healthy(&cluster.hosts[..1]);
+    for command in ["user add root:secret", "user grant-role root root", "auth enable"] {
+        m1.run(&etcdctl(m1, command));
+    }
+    let refusal = Printed::run(m1, &restore_in_place(&file, m1), 3).expect_no_stop();
+    assert_eq!(refusal.expect("the cluster works").command("On m2, "), "etcdtop diagnose");
+    Printed::run(m1, "etcdtop recover quorum", 3).expect("the cluster has a quorum").expect_no_stop();
+}
+
+#[test]
+fn newer_snapshot_is_named_beside_a_cluster_that_has_started_empty() {
+    let (cluster, older) = cluster_with_snapshot();
+    let m1 = &cluster.hosts[0];
+    m1.run("etcdtop snapshot save /var/backups/newer.db");
+    run_on(&cluster.hosts, &format!("{STOP}; {WIPE}"));
+    run_on(&cluster.hosts, "systemctl start etcd");
+    wait_until_healthy(&cluster.hosts);
+    for (directory, code) in [("/var/lib/etcd", 3), ("/var/lib/copy", 0)] {
+        let restore = format!("{} --confirm m1", guide_command(&older, m1, ALL, directory));
+        Printed::run(m1, &restore, code).expect("has revision 17, and the chosen data has only 6");
+    }
+}
+
+#[test]
+fn member_is_found_after_its_settings_name_the_new_directory() {
+    const NEW: &str = "/var/lib/etcd-restore";
+    let (cluster, file) = cluster_with_snapshot();
+    let m1 = &cluster.hosts[0];
+    m1.run(&format!("echo ETCD_DATA_DIR={NEW} >>/etc/default/etcd"));
+    let restore = format!("{} --confirm m1", guide_command(&file, m1, ALL, NEW));
+    let result = Printed::run(m1, &restore, 0).expect("a quorum on m1, m2, m3");
+    assert_eq!(result.command("To use it, first stop etcd on every host"), STOP);
+}
+
+#[test]
+fn files_of_an_etcd_are_never_a_copy() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    let file = save_snapshot(m1);
+    m1.run(
+        "etcd --data-dir /var/lib/test --listen-client-urls http://127.0.0.1:1379 \
+           --advertise-client-urls http://127.0.0.1:1379 --listen-peer-urls http://127.0.0.1:1380 \
+           </dev/null >/dev/null 2>&1 & echo $! >pid
+         until etcdctl --endpoints 127.0.0.1:1379 put a b; do sleep 0.1; done",
+    );
+    let restore = format!("etcdtop snapshot restore {file} --data-dir /var/lib/test --confirm m1");
+    let refusal = Printed::run(m1, &restore, 3).expect("/var/lib/test/restore-ID");
+    assert!(!refusal.0.contains("/var/lib/etcd"), "{}", refusal.0);
+
+    m1.run(&format!("kill $(cat pid); flock /var/lib/test/member/snap/db true; {STOP}"));
+    Printed::run(m1, &format!("{restore} --wal-dir /var/lib/etcd/member/wal"), 3);
+    let report = m1.try_run(&format!("{restore} -o json")).expect_code(0).json();
+    m1.run(&format!("find {} -name db | grep .", report["old_data"].as_str().unwrap()));
+}
+
+#[test]
+fn member_that_was_started_early_does_not_block_the_others() {
+    let (cluster, file) = cluster_with_snapshot();
+    let [m1, m2, m3] = &cluster.hosts;
+    let rollback = Printed::run(m1, &restore_in_place(&file, m1), 3).command(ROLL_BACK);
+    m1.run(STOP);
+    let result = Printed::run(m1, &format!("{rollback} --confirm m1"), 0);
+    m1.run("systemctl start etcd; until (: </dev/tcp/10.77.0.1/2380) 2>/dev/null; do sleep 0.1; done");
+    wait_until_healthy(&cluster.hosts[1..]);
+    let stop = Printed::run(m2, &result.command("On m2, "), 3).command("On every host");
+    run_on(&cluster.hosts, &stop);
+    restore_others(&cluster, &result);
+    run_on(&cluster.hosts, "systemctl start etcd");
+    expect_keys(std::slice::from_ref(m3), 5);
+}
+
+#[test]
+fn learner_is_stopped_and_does_not_become_a_voter() {
+    let cluster = EtcdHosts::start();
+    let [m1, m2, m3] = &cluster.hosts;
+    // etcd refuses a change of the members until they have been connected for 5 s.
+    let remove =
+        etcdctl(m1, &format!("member remove $({} | grep m3 | cut -d, -f1)", etcdctl(m1, "member list")));
+    wait_for("the removal", || m1.try_run(&remove).into_result());
+    m3.run(&format!("{STOP}; {WIPE}; echo ETCD_INITIAL_CLUSTER_STATE=existing >>/etc/default/etcd"));
+    let add = etcdctl(m1, "member add m3 --learner --peer-urls https://10.77.0.3:2380");
+    wait_for("the new learner", || m1.try_run(&add).into_result());
+    m3.run("systemctl start etcd");
+    wait_for("its start", || m1.try_run(&etcdctl(m1, "member list | grep m3")).into_result());
+    let file = save_snapshot(m1);
+    m1.copy_to(m2, &file);
+    let restore = format!("etcdtop snapshot restore {file} --name m1 --data-dir /var/lib/etcd");
+    let rollback = Printed::run(m1, &restore, 3).command(ROLL_BACK);
+    assert!(!rollback.contains("m3="), "{rollback}");
+    Printed::run(m1, &rollback, 3).step("On m3, stop");
 }

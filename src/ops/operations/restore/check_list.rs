@@ -60,9 +60,14 @@ impl RestoreChecks {
 
     /// Blocks with steps that stop etcd, or lead to its stop. Only the first of these is shown.
     pub(super) fn block_until_stopped(&mut self, reason: impl Into<Sentence>, next: NextStep) {
-        if self.postponed.is_empty() {
+        if !self.needs_stop() {
             self.postponed.push(PreflightCheck::from_refusal(Refusal::new(reason, next)));
         }
+    }
+
+    /// Returns whether a check blocks until the user has stopped etcd.
+    pub(super) fn needs_stop(&self) -> bool {
+        self.postponed.iter().any(|check| check.result == CheckResult::Block)
     }
 
     /// Adds a check that has not passed, with its `next` step.

@@ -119,8 +119,13 @@ impl RestoreChecks {
             }
         } else {
             if !restore.is_first_member() {
+                const REASON: &str = "all members need the same --restore-id";
                 let next = advise_first_member(restore);
-                return self.block_until_stopped("all members need the same --restore-id", next);
+                // For another directory, these steps need no stop.
+                if restore.untouched_member.is_some() {
+                    return self.block(REASON, next);
+                }
+                return self.block_until_stopped(REASON, next);
             }
             if restore.stage == RestoreStage::Finished {
                 let reason =

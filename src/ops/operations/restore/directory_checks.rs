@@ -22,7 +22,7 @@ use super::wal::{WalSetting, has_foreign_link};
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::NextStep;
 use crate::host::data::directory::{DataDir, is_wal_in_use, wal_files};
-use crate::host::data::restore::RestoreStage;
+use crate::host::data::restore::{RestoreStage, resolve};
 use crate::model::Bytes;
 use crate::model::text::quoted_path;
 use crate::ops::plan::PreflightCheck;
@@ -204,6 +204,12 @@ impl RestoreChecks {
             return self.block(
                 format!("{wal} is inside the data that is replaced"),
                 Change::new("remove --wal-dir from the settings of etcd and from this command").measured(),
+            );
+        }
+        if restore.untouched_member.as_ref().is_some_and(|member| resolve(&member.wal) == directory) {
+            return self.block(
+                format!("{wal} has the WAL of the member of this host, whose data is not replaced"),
+                harmless!("name a new directory with --wal-dir"),
             );
         }
         if !directory.parent().is_some_and(Path::exists) {

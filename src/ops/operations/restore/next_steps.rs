@@ -1,5 +1,8 @@
 //! What the user does after a restore: restore the other members, start etcd, check it, and start the clients.
 
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
 use itertools::Itertools;
 
 use super::target::{MemberRestore, UntouchedMember};
@@ -24,6 +27,7 @@ impl MemberRestore {
     /// Returns the steps after the restore of all members.
     /// The old cluster has the members `left_out`, and the new one does not.
     pub(super) fn steps_after(&self, left_out: &Sentence) -> NextStep {
+        let keep_stopped = self.keep_others_stopped(left_out);
         let start = match &self.untouched_member {
             Some(member) => {
                 let installation = member.setup.installation();
@@ -31,9 +35,9 @@ impl MemberRestore {
                     return stop_for_copy(&installation);
                 }
                 let start = self.on_new_hosts(installation.stopped().start_advice());
-                self.steps_to_use_copy().then_start(start)
+                self.steps_to_use_copy().then(keep_stopped).then_start(start)
             }
-            None => self.start_in_place(),
+            None => keep_stopped.then(self.start_in_place()),
         };
         let next = start.then(self.check_result()).then(self.clear_alarms()).then(self.restart_kubernetes());
         next.then(self.add_others(left_out)).with_flags(&self.connection_after())
@@ -47,10 +51,13 @@ impl MemberRestore {
     /// Returns the steps that restore the members of the other hosts.
     pub(super) fn restore_others(&self) -> NextStep {
         let mut next = NextStep::default();
+        if self.untouched_member.is_some() {
+            next = Change::new("skip the other steps").only_if("if you only want a copy for inspection");
+        }
         if self.members.len() > 1 {
-            next = harmless!(
+            next = next.then(harmless!(
                 "copy the snapshot to the other hosts, and check that they have the paths of this host"
-            );
+            ));
         }
         for name in self.other_names() {
             let restore = Change::new("restore it").by_shell(self.command_for(name));
@@ -65,13 +72,23 @@ impl MemberRestore {
             return NextStep::default();
         }
         let mut steps = Change::default();
-        if self.data.owner().ok().map(|owner| owner.uid) != member.data.owner().ok().map(|owner| owner.uid) {
-            let [old, new] = [&member.data.path, &self.data.path].map(|path| quoted_path(path));
+        let mut path = quoted_path(&self.data.path);
+        if let Ok(etcd_user) = member.data.owner()
+            && self.data.owner().is_ok_and(|owner| owner.uid != etcd_user.uid)
+        {
+            let old = quoted_path(&member.data.path);
+            if has_closed_parent(&self.data.path, etcd_user.uid) {
+                let beside = quoted_path(&member.data.path.with_extension("restored"));
+                steps = Change::new("move the directory to where etcd can reach it")
+                    .by_shell(format!("mv -T {path} {beside}"));
+                path = beside;
+            }
             // The directory `restore-ID` must keep its owner, or etcdtop no longer trusts it.
-            let command = format!("chown --reference={old} {new} && chown -R --reference={old} {new}/member");
-            steps = Change::new("give the directory to the user of etcd").by_shell(command);
+            let command =
+                format!("chown --reference={old} {path} && chown -R --reference={old} {path}/member");
+            steps = steps.then(Change::new("give the directory to the user of etcd").by_shell(command));
         }
-        steps = steps.then(Change::new(installation.data_dir_advice(&quoted_path(&self.data.path))));
+        steps = steps.then(Change::new(installation.data_dir_advice(&path)));
         // With its old WAL, etcd 3.5 starts as the old cluster, without the keys of the snapshot.
         if let Some(wal) = &self.wal_dir {
             steps = steps.then(Change::new(format!("set its --wal-dir to {}", quoted_path(wal))));
@@ -156,17 +173,26 @@ impl MemberRestore {
         steps.measured()
     }
 
-    fn add_others(&self, left_out: &Sentence) -> NextStep {
-        let (names, add) = match &self.request.survivor {
-            Some(survivor) => {
-                (survivor.others.iter().map(|m| &m.name).join(", ").into(), survivor.next_steps())
-            }
-            None => (left_out.clone(), diagnose_on(left_out, "get the steps to join the new cluster")),
+    /// With their old data, the members that are left out can get a quorum of their own.
+    fn keep_others_stopped(&self, left_out: &Sentence) -> NextStep {
+        let names = match &self.request.survivor {
+            Some(survivor) => survivor.others.iter().map(|m| &m.name).join(", ").into(),
+            None => left_out.clone(),
         };
         if names.is_empty() {
             return NextStep::default();
         }
-        harmless!("keep etcd stopped on {}", names).then(add)
+        let keep = harmless!("keep etcd stopped on {}", names);
+        // A restart of the kubelet, which is a later step, starts each pod that has a manifest.
+        if self.request.moves_pods { keep.by(means_of_stop(&self.installation())) } else { keep }
+    }
+
+    fn add_others(&self, left_out: &Sentence) -> NextStep {
+        match &self.request.survivor {
+            Some(survivor) => survivor.next_steps(),
+            None if left_out.is_empty() => NextStep::default(),
+            None => diagnose_on(left_out, "get the steps to join the new cluster"),
+        }
     }
 
     /// Without an endpoint, etcdtop finds the containers of Docker, but not those of Podman.
@@ -186,14 +212,23 @@ impl MemberRestore {
     }
 }
 
+/// Returns whether `path` is below a directory that is closed to other users, such as `/root`.
+fn has_closed_parent(path: &Path, user: u32) -> bool {
+    let mut parents = path.ancestors().skip(1).filter_map(|parent| parent.metadata().ok());
+    parents.any(|stat| stat.uid() != user && stat.mode() & 0o001 == 0)
+}
+
 /// A distribution chooses its data directory itself, so it cannot use the copy.
-#[expect(clippy::disallowed_methods, reason = "the user decides whether the copy replaces the cluster")]
 fn stop_for_copy(installation: &Installation) -> NextStep {
     if let Some(manual) = installation.manual(Procedure::Restore) {
         let restore = Change::new(format!("restore it with the tools of {}", installation.row().name));
         return restore.only_if("to use the snapshot in this cluster").then(manual);
     }
+    Change::new("first stop etcd on every host").by(means_of_stop(installation)).only_if("to use it")
+}
+
+#[expect(clippy::disallowed_methods, reason = "the user has confirmed a new cluster")]
+fn means_of_stop(installation: &Installation) -> Means {
     let stop = installation.stop_advice().measured();
-    let means = stop.steps().first().map(|step| step.means.clone());
-    Change::new("first stop etcd on every host").by(means.unwrap_or(Means::Advice)).only_if("to use it")
+    stop.steps().first().map_or(Means::Advice, |step| step.means.clone())
 }

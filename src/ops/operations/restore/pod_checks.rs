@@ -7,8 +7,9 @@
 //! - the snapshot has Kubernetes objects below the prefix that the API server reads.
 //!
 //! Another peer URL, a newer release, or a name that only the kubelet knows gets a warning.
-//! A pod with another data directory blocks
-//! `--static-pods`, and otherwise gets a warning. A pod whose data directory is unknown always blocks.
+//! A pod with another data directory blocks `--static-pods`. Without that flag, the user may give the new
+//! directory to the pod later, so each difference is a warning.
+//! A pod whose data directory is unknown always blocks.
 //!
 //! Example: the snapshot is from etcd 3.6, and the pod runs 3.5. The restore is blocked until the user has
 //! changed the image.
@@ -74,7 +75,7 @@ impl RestoreChecks {
             return self.block_pod_without_data_dir(restore, pod);
         };
         if restore.untouched_member.is_some() {
-            return;
+            return self.check_pod_fits(restore, pod);
         }
         if directory != restore.data.path {
             return self.block_or_warn(
@@ -84,6 +85,10 @@ impl RestoreChecks {
             );
         }
         self.check_pods_can_move(restore);
+        self.check_pod_fits(restore, pod);
+    }
+
+    fn check_pod_fits(&mut self, restore: &MemberRestore, pod: &EtcdPod) {
         self.check_flag(restore, pod, "name", &restore.name, CheckResult::Block);
         self.check_flag(restore, pod, "initial-advertise-peer-urls", &restore.peer_urls, CheckResult::Warn);
         self.check_image(restore, pod);
@@ -151,7 +156,11 @@ impl RestoreChecks {
         } else {
             harmless!("check --name and --initial-cluster")
         };
-        self.block_or_warn(if_different == CheckResult::Block, reason, next);
+        self.block_or_warn(
+            if_different == CheckResult::Block && restore.untouched_member.is_none(),
+            reason,
+            next,
+        );
     }
 
     fn check_image(&mut self, restore: &MemberRestore, pod: &EtcdPod) {
@@ -165,7 +174,7 @@ impl RestoreChecks {
             needed.0, needed.1, found.0, found.1
         );
         self.block_or_warn(
-            found < needed,
+            found < needed && restore.untouched_member.is_none(),
             reason,
             Change::new("change the image of the static pod").measured(),
         );
@@ -174,9 +183,11 @@ impl RestoreChecks {
     /// An API server that finds no objects tells the kubelets to stop all pods.
     fn check_api_server(&mut self, restore: &MemberRestore) {
         let Some(manifest) = restore.request.pods.read(API_SERVER).transpose() else { return };
+        let blocks = restore.untouched_member.is_none();
         let roots = restore.kubernetes_roots.iter().map(|root| String::from_utf8_lossy(root)).collect_vec();
         let Some(saved) = roots.first() else {
-            return self.block(
+            return self.block_or_warn(
+                blocks,
                 "the snapshot has no Kubernetes namespaces, so the kubelets would stop all pods",
                 harmless!("use another snapshot"),
             );
@@ -185,7 +196,8 @@ impl RestoreChecks {
         let prefix = manifest.flag("etcd-prefix").unwrap_or_else(|| "/registry".into());
         let is_in_snapshot = roots.iter().any(|root| root.trim_matches('/') == prefix.trim_matches('/'));
         if !is_in_snapshot && !has_variable(&prefix) {
-            self.block(
+            self.block_or_warn(
+                blocks,
                 format!(
                     "the API server reads {prefix}, and the snapshot has its objects below {saved}, so the \
                      kubelets would stop all pods"

@@ -137,10 +137,11 @@ impl MemberRestore {
             let chosen = CopyRow::new(quoted_path(&self.file), Some(request.revision), "chosen");
             put_first(&mut copies, chosen.written_at(self.snapshot_time(), evidence.read_at));
         }
-        let mut running = evidence.peers.iter().filter_map(Peer::running);
+        let running = evidence.peers.iter().filter_map(Peer::running);
+        let mut working = running.filter(|etcd| etcd.has_leader == Some(true));
         let advice = OldClusterAdvice {
             quorum: None,
-            has_restored_id: running.any(|etcd| etcd.cluster_id == Some(self.cluster_id())),
+            has_restored_id: working.any(|etcd| etcd.cluster_id == Some(self.cluster_id())),
             stop: advise_stop(&evidence, &request, !self.request.moves_pods),
             left_out: left_out_names(&evidence, &request),
         };

@@ -70,7 +70,7 @@ pub struct RestoreReport {
     pub revision: Option<Revision>,
     pub cluster_id: Option<ClusterId>,
     pub other_members: Vec<RestoreCommand>,
-    /// `other_members` as steps, which come before `next`.
+    /// The steps before `next`, with the commands of `other_members`.
     #[serde(skip)]
     pub on_other_hosts: NextStep,
     #[serde(serialize_with = "serialize_steps")]
@@ -78,9 +78,13 @@ pub struct RestoreReport {
     /// The steps with which the plan ends.
     #[serde(skip)]
     pub by_hand: NextStep,
-    /// The directories with the data that the restore has replaced. `None` if etcd uses another directory.
-    #[serde(skip)]
+    /// The directories with the data that the restore has replaced.
     pub old_data: Option<String>,
+    #[serde(skip)]
+    replaces_data: bool,
+    /// Whether etcd uses another directory.
+    #[serde(skip)]
+    is_copy: bool,
     #[serde(skip)]
     left_out: Sentence,
 }
@@ -104,19 +108,18 @@ impl RestoreReport {
         let revision = format_revision(restore.status.revision);
         let keys = quantity(restore.status.total_key, "key");
         let survivor = restore.request.survivor.as_ref();
-        let loss = match &restore.untouched_member {
+        let mut loss = match &restore.untouched_member {
             Some(member) => vec![
                 format!("Kept: revision {revision} with {keys}. Lost if you use it: all later writes."),
                 format!("etcd keeps its data in {}.", member.data.path.display()),
             ],
-            None => vec![
-                format!("Kept: revision {revision} with {keys}. Lost: all later writes."),
-                format!(
-                    "Any old data stays on this host, in {}.",
-                    restore.data.restore_directory("ID").display()
-                ),
-            ],
+            None => vec![format!("Kept: revision {revision} with {keys}. Lost: all later writes.")],
         };
+        let replaces_data = restore.untouched_member.is_none() || restore.data.database().exists();
+        if replaces_data {
+            let directory = restore.data.restore_directory("ID");
+            loss.push(format!("Any old data stays on this host, in {}.", directory.display()));
+        }
         let mut notes = Vec::new();
         if survivor.is_none() {
             let names = restore.members.iter().map(|(name, _)| name).join(", ");
@@ -160,6 +163,8 @@ impl RestoreReport {
             details,
             steps,
             by_hand: restore.steps_to_use_copy(),
+            replaces_data,
+            is_copy: restore.untouched_member.is_some(),
             ..Self::of_plan(restore.name.clone(), &restore.data.path, notes, checks)
         }
     }
@@ -191,7 +196,7 @@ impl RestoreReport {
         let Self { member, data_dir, .. } = self;
         if self.steps.is_empty() {
             format!("{member} was already restored: nothing was changed")
-        } else if self.old_data.is_none() {
+        } else if self.is_copy {
             format!("{member} is restored into {data_dir}, which etcd does not use yet")
         } else {
             format!("{member} is restored")
@@ -205,7 +210,7 @@ impl RestoreReport {
         self.other_members = commands.map(|(member, command)| RestoreCommand { member, command }).collect();
         self.on_other_hosts = restore.restore_others();
         self.next = restore.steps_after(&self.left_out);
-        if restore.untouched_member.is_none() {
+        if self.replaces_data {
             let wal = restore.wal_dir.as_ref().map(|wal| format!(" and {}/restore-{id}", wal.display()));
             let directory = restore.data.restore_directory(&id);
             self.old_data = Some(format!("{}{}", directory.display(), wal.unwrap_or_default()));

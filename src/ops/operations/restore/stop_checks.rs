@@ -108,7 +108,7 @@ impl RestoreChecks {
         if is_member_broken && restore.untouched_member.is_none() {
             return true;
         }
-        self.postponed.iter().any(|check| check.result == CheckResult::Block)
+        self.needs_stop()
     }
 }
 

@@ -142,7 +142,7 @@ pub(super) struct UntouchedMember {
 impl UntouchedMember {
     fn find(request: &RestoreRequest, target: &DataDir, pod: Option<&EtcdPod>) -> Option<Self> {
         let is_of_pod = pod.and_then(EtcdPod::data_directory).as_ref() == Some(&target.path);
-        if request.is_recovery() || request.moves_pods || is_of_pod {
+        if request.is_recovery() || request.moves_pods || is_of_pod || target.is_in_use().unwrap_or(false) {
             return None;
         }
         let (setup, data) = member_with_other_directory(&HostFiles::this(), &target.path)?;

@@ -135,6 +135,11 @@ fn dry_run_finds_manifests_that_cannot_be_moved() {
     let mount = r#"cd "$0" && mount -t tmpfs disk manifests && cp etcd.yaml manifests"#;
     for (more, says) in [
         ("", "are on different file systems"),
+        // etcd runs.
+        (
+            " && mkdir -p data/member/snap && exec 9>data/member/snap/db && flock 9",
+            "are on different file systems",
+        ),
         (" && mount -o remount,ro,bind manifests", "mount its disk read-write"),
     ] {
         let output = run_after_mount(&host, &format!("{mount}{more}"), "--static-pods --dry-run");
