@@ -46,9 +46,10 @@ fn no_command_creates_a_directory_below_a_missing_mount() {
         assert_eq!(files_below_mount_point(m1), "", "{command}");
     }
 
+    m1.run("rmdir '/mnt/my backup'");
     let refusal = m1.try_run("etcdtop snapshot save '/mnt/my backup/etcd/'").expect_code(3);
     let lines = refusal.out.lines().chain(refusal.err.lines()).map(str::trim);
-    m1.run(lines.filter(|line| line.starts_with("mount ")).exactly_one().ok().unwrap());
+    m1.run(lines.filter(|line| line.ends_with(MOUNT)).exactly_one().ok().unwrap());
     m1.run("etcdtop snapshot save '/mnt/my backup/etcd/' && etcdutl snapshot status /var/link/etcd/*.db");
     m1.run("umount '/mnt/my backup'");
     assert_eq!(files_below_mount_point(m1), "");

@@ -25,7 +25,7 @@ use super::copies::{
     copy_first, describe_file, diagnose_again, diagnose_members, diagnose_on, labels, list_copies,
     search_files, search_members,
 };
-use super::empty_start::search_before_empty_start;
+use super::empty_start::{search_before_empty_start, search_before_new_cluster, use_nearby_data};
 use super::members::{peer_port, stop_etcd_step};
 use crate::advice::change::{Change, harmless};
 use crate::advice::installation::Procedure;
@@ -53,6 +53,11 @@ pub fn advise_on_two_clusters() -> NextStep {
         .then(harmless!("compare their writes").by_shell("etcdtop snapshot diff FILE1 FILE2").on("any host"))
         .then(Change::new("stop etcd on all members of the cluster that you give up").measured())
         .then(diagnose_on("their hosts", "get the steps to join the other cluster"))
+        // A restore by another tool can leave no trace of the former members on its host.
+        .then(
+            Change::new("keep that member stopped, and replace it from the cluster that you keep")
+                .only_if("if that advises a plain start"),
+        )
 }
 
 /// A repair that loses writes. Only the user knows whether its condition holds.
@@ -259,34 +264,60 @@ pub fn advise(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
     if choice.loses_own_writes { next.with_copies(list_copies(evidence)) } else { next }
 }
 
-/// Returns `None` unless a second cluster runs. When it is stopped, the next diagnosis has the steps of `repair`.
+/// Returns `None` unless a second cluster runs. When it is gone, the next diagnosis has the steps of `repair`.
 fn advise_on_second_cluster(evidence: &RepairEvidence, repair: &Repair) -> Option<NextStep> {
     let second = second_cluster(evidence, repair);
     let other = second.iter().max_by_key(|p| (p.has_quorum, p.etcd.revision))?;
     let names = labels(second.iter().map(|p| p.peer));
+    // The hosts of the second cluster may know nothing of this one.
+    let mut give_up = stop_on(evidence, names.clone())
+        .then(harmless!("keep {} stopped, even if diagnose advises a start there", &names))
+        .then(diagnose_again());
+    let mut cut_off =
+        Change::new(sentence!("cut {} off from all members, by a firewall or another address", &names))
+            .then(diagnose_again());
+    // After these two repairs, this host does not list the others.
+    if !matches!(repair, Repair::NewCluster(_) | Repair::Disable) {
+        for p in &second {
+            give_up = give_up.then(change_peer(evidence, p.peer, "replace"));
+            cut_off = cut_off.then(change_peer(evidence, p.peer, "remove"));
+        }
+    }
     let keep = join_second_cluster(&evidence.own, other.peer);
-    let give_up = stop_on(evidence, names.clone()).then(diagnose_again());
-    let choose = if other.relation == ClusterRelation::Emptied {
-        Change::new("choose A to give up that data, or B to keep it").then_one_of(vec![give_up, keep])
-    } else if evidence.can_start_with_own_data() {
-        let ignore = Change::new(sentence!("start this member, and remove {} from this cluster", names));
-        Change::new("choose A to keep that data, B to give it up, or C if it is unrelated")
-            .then_one_of(vec![keep, give_up, ignore])
-    } else {
-        Change::new("choose A to keep that data, or B to give it up").then_one_of(vec![keep, give_up])
-    };
+    let choose = Change::new(sentence!(
+        "choose A to give up the data of {}, B to keep it, or C if it is unrelated",
+        names
+    ))
+    .then_one_of(vec![give_up, keep, cut_off]);
     let look = harmless!("check which keys it has").by_shell("etcdtop keys").on(other.peer.named());
     Some(look.then(choose.measured()).with_copies(list_copies(evidence)))
+}
+
+/// Returns the step `member VERB` for another member, or the manual of a distribution.
+fn change_peer(evidence: &RepairEvidence, peer: &Peer, verb: &str) -> Change {
+    let text = sentence!("when this cluster has a quorum, {verb} {}", peer.named());
+    let means = Means::Etcdtop(format!("member {verb} {}", shell_quoted(peer.record.name.raw())));
+    match evidence.own.setup.installation.manual(Procedure::Replace) {
+        Some(manual) => Change::new(text).by(Means::Link(manual.url)),
+        None => Change::new(text).by(means),
+    }
 }
 
 fn join_second_cluster(own: &OwnMember, peer: &Peer) -> Change {
     let installation = &own.setup.installation;
     let loss = if own.data.has_writes() { LOSS_OF_OWN_WRITES } else { "" };
     let stop = if own.is_running { stop_etcd_step(installation) } else { Change::default() };
-    match installation.manual(Procedure::Replace) {
-        Some(manual) => stop.then(join_by_manual(peer, loss)).then(NextStep::from(manual)),
-        None => stop.then(advise_join(own, peer, loss)),
+    let Some(manual) = installation.manual(Procedure::Replace) else {
+        return stop.then(advise_join(own, peer, loss));
+    };
+    let join = stop.then(join_by_manual(peer, loss)).then(NextStep::from(manual));
+    if own.data != OwnData::Missing {
+        return join;
     }
+    // A distribution adds the member at its start. With the settings of a first server, it starts empty.
+    join.then(
+        installation.start_advice().only_if(sentence!("when its settings make it join {}", peer.named())),
+    )
 }
 
 fn join_by_manual(peer: &Peer, loss: &str) -> Change {
@@ -337,6 +368,7 @@ fn steps_of(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
             let peers = evidence.peers.iter().filter(|peer| members.contains(peer.label()));
             let names = Sentence::from_names(members);
             stop_if_needed(evidence)
+                .then(use_nearby_data(evidence))
                 .then(diagnose_members(evidence, peers, "check the data"))
                 .then(harmless!("start etcd on {} if it is stopped and the data is good", names))
         }
@@ -706,7 +738,7 @@ pub(super) fn advise_new_cluster(evidence: &RepairEvidence, best: &RepairSource)
         "you have found no quorum, and no newer copy of the data"
     };
     let newest = sources.iter().filter_map(RepairSource::revision).max();
-    let mut search = search_files(evidence, newest).then(on_members);
+    let mut search = search_before_new_cluster(evidence, newest).then(on_members);
     if matches!(best, RepairSource::File(_) | RepairSource::Unknown) {
         search = search.then(
             harmless!("compare them")

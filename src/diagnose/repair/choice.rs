@@ -12,8 +12,8 @@
 //!    has joined with a new id, if a quorum has removed the old id, or if a file is newer than both dbs.
 //! 3. It has a quorum, and has not lost its data:
 //!    - No other cluster has a quorum: `Nothing`.
-//!    - It is alone, was not restored, and has less than half the revision of the other cluster: rejoin that
-//!      one.
+//!    - It is alone, was not restored or reset, and has less than half the revision of the other cluster:
+//!      rejoin that one.
 //!    - Otherwise: `KeepOneCluster`.
 //! 4. A peer has diverged, and no better cluster has a quorum (see `has_better_quorum`): `ChooseData`.
 //! 5. Peers of the same cluster have a quorum:
@@ -174,6 +174,10 @@ pub fn choose_repair(evidence: &RepairEvidence) -> RepairChoice {
 /// Returns the members of a second cluster, if `repair` would let two clusters accept writes.
 pub(super) fn second_cluster<'a>(evidence: &'a RepairEvidence, repair: &Repair) -> Vec<RunningPeer<'a>> {
     let mut peers = running_peers(evidence);
+    // The cluster of this host accepts writes without this member.
+    if peers.iter().any(|p| p.is_in_same_cluster() && p.has_quorum) {
+        return Vec::new();
+    }
     peers.retain(|p| p.is_in_second_cluster(evidence) && must_wait_for_choice(repair, p));
     peers
 }
@@ -265,6 +269,7 @@ fn repair_with_quorum(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) ->
     };
     if evidence.is_alone()
         && !evidence.own.is_restored()
+        && !evidence.own.was_reset
         && let Some(own) = evidence.own.data.revision()
         && let Some(theirs) = other.etcd.revision
         && is_emptied(own, theirs)

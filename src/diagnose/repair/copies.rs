@@ -23,7 +23,7 @@ use crate::advice::change::{Change, harmless};
 use crate::advice::copy_table::CopyRow;
 use crate::advice::next_step::{Means, NextStep};
 use crate::model::host::repair::{
-    CopyKind, DataCopy, OwnData, PRIVATE_COPY, Peer, PeerState, RepairEvidence,
+    CopyKind, DataCopy, NearbyData, OwnData, PRIVATE_COPY, Peer, PeerState, RepairEvidence,
 };
 use crate::model::installation::LocalContainer;
 use crate::model::keys::revisions::format_revision;
@@ -38,6 +38,7 @@ const SEEN_EARLIER: &str = "seen earlier";
 /// Rule 1: returns every known copy, and what could not be checked.
 pub fn list_copies(evidence: &RepairEvidence) -> Vec<CopyRow> {
     let mut rows = own_rows(evidence);
+    rows.extend(nearby_rows(evidence));
     rows.extend(file_rows(evidence));
     rows.extend(peer_rows(evidence));
     if rows.iter().all(|row| row.revision < evidence.remembered_revision) {
@@ -69,6 +70,29 @@ fn own_state(evidence: &RepairEvidence) -> &'static str {
         OwnData::Damaged => "damaged",
         OwnData::Missing => "no data",
         OwnData::Unreadable => "not readable",
+    }
+}
+
+fn nearby_rows(evidence: &RepairEvidence) -> Vec<CopyRow> {
+    let mut rows = Vec::new();
+    for data in &evidence.nearby_data {
+        // The table has it already.
+        if evidence.copies.iter().any(|copy| copy.path.starts_with(data.path.join("member"))) {
+            continue;
+        }
+        let row = CopyRow::new(quoted_path(&data.path), data.revision, nearby_state(data));
+        rows.push(row.written_at(data.written_at, evidence.read_at));
+    }
+    rows
+}
+
+fn nearby_state(data: &NearbyData) -> String {
+    if data.is_in_use {
+        return "another etcd runs with it".into();
+    }
+    match &data.name {
+        Some(name) => format!("data of the member {name}"),
+        None => "data of an unknown member".into(),
     }
 }
 

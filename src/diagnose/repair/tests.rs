@@ -2,6 +2,7 @@
 
 mod installations;
 mod look_alikes;
+mod nearby_data;
 mod rules;
 mod second_cluster;
 mod world;

@@ -31,7 +31,8 @@ use super::directory::{DataDir, wal_files};
 use super::mounts::missing_disk;
 use super::reader::DataReader;
 use super::unused::{
-    DirectoryStamp, has_unique_writes, nearby_data, other_member_directories, renamed_databases,
+    DirectoryStamp, has_unique_writes, members_before_reset, nearby_data, other_member_directories,
+    renamed_databases,
 };
 use crate::host::files::{HostFiles, entries, has_extension, is_absent, modified_at};
 use crate::host::settings::reader::is_literal;
@@ -163,8 +164,11 @@ impl EvidenceSources<'_> {
         if !db_has_list {
             others.extend(raft_members(self.files.data).unwrap_or_default());
         }
-        others.extend(self.members_before_restore(&evidence.own).unwrap_or_default());
+        others.extend(self.members_before_restore().unwrap_or_default());
         if let Some(setup) = self.files.setup {
+            let before_reset = members_before_reset(setup, self.files.data);
+            evidence.own.was_reset = !before_reset.is_empty();
+            others.extend(before_reset);
             others.extend(initial_members(setup));
         }
         for member in others {
@@ -192,14 +196,8 @@ impl EvidenceSources<'_> {
         evidence.peers.sort_by_key(|peer| peer.label().clone());
     }
 
-    fn members_before_restore(&self, own: &OwnMember) -> Option<Vec<MemberRecord>> {
-        let db = if own.origin == DataOrigin::Reset {
-            // A reset renames the data directory to `etcd-old-TIME`.
-            self.other_directories.iter().max()?.join("snap/db")
-        } else {
-            self.old_databases.first()?.clone()
-        };
-        stored_members(&Snapshot::open(&db).ok()?).ok()
+    fn members_before_restore(&self) -> Option<Vec<MemberRecord>> {
+        stored_members(&Snapshot::open(self.old_databases.first()?).ok()?).ok()
     }
 
     fn add_copies(&self, evidence: &mut RepairEvidence, own_db: Option<&Snapshot>, reader: &mut DataReader) {

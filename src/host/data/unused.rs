@@ -13,7 +13,9 @@ use super::directory::{DataDir, is_database_open};
 use crate::advice::installation::layout::USUAL_DATA_DIR;
 use crate::host::discovery::distribution::stored_setups;
 use crate::host::files::{HostFiles, file_name, modified_at, responding_entries};
+use crate::host::settings::setup::EtcdSetup;
 use crate::model::host::repair::NearbyData;
+use crate::model::membership::MemberRecord;
 use crate::os::mounts;
 use crate::snapshot::{
     HistoryComparison, Snapshot, compare_history, is_compressed, newest_revision, read_wal_ids,
@@ -62,7 +64,7 @@ pub(super) fn other_member_directories(
         .collect()
 }
 
-/// Returns the directories with `member/wal` beside `data` and one level below it, the newest first.
+/// Returns the directories with `member/wal` beside `data` and one level below it, the highest revision first.
 pub(super) fn nearby_data(data: &DataDir) -> Vec<NearbyData> {
     let mut directories = data.path.parent().map(subdirectories).unwrap_or_default();
     directories.extend(subdirectories(&data.path));
@@ -76,7 +78,7 @@ pub(super) fn nearby_data(data: &DataDir) -> Vec<NearbyData> {
             found.extend(read_nearby_data(DataDir { path }));
         }
     }
-    found.sort_by_key(|data| Reverse(data.written_at));
+    found.sort_by_key(|data| Reverse((data.revision, data.written_at)));
     found
 }
 
@@ -96,6 +98,23 @@ fn read_nearby_data(data: DataDir) -> Option<NearbyData> {
         is_in_use,
         path: data.path,
     })
+}
+
+/// Returns the members from before the last reset of k3s or RKE2. Empty if there was none.
+pub fn members_before_reset(setup: &EtcdSetup, data: &DataDir) -> Vec<MemberRecord> {
+    if setup.kind.layout().launcher.as_ref().is_none_or(|launcher| launcher.reset_flag.is_none()) {
+        return Vec::new();
+    }
+    let Some(file) = database_before_reset(data) else { return Vec::new() };
+    Snapshot::open(&file).ok().and_then(|db| stored_members(&db).ok()).unwrap_or_default()
+}
+
+/// A reset renames the data directory to `etcd-old-TIME`.
+fn database_before_reset(data: &DataDir) -> Option<PathBuf> {
+    let prefix = format!("{}-old-", file_name(&data.path));
+    let mut directories = subdirectories(data.path.parent()?);
+    directories.retain(|path| file_name(path).starts_with(&prefix));
+    directories.into_iter().map(|path| DataDir { path }.database()).filter(|file| is_unused(file)).max()
 }
 
 /// Returns whether the `member` directory `old` has writes that `new` lacks.
@@ -177,6 +196,17 @@ mod tests {
         let data = DataDir { path: host.path("/var/lib/etcd/default") };
         let found = other_member_directories(&host, &data, Some(&host.path("/tmp/etcd")));
         assert_eq!(found, renamed.map(|path| host.path(path)));
+    }
+
+    #[test]
+    fn only_a_directory_that_a_reset_has_renamed_has_the_former_members() {
+        let root = tempfile::tempdir().unwrap();
+        let data = |name: &str| DataDir { path: root.path().join(name) };
+        for name in ["etcd", "etcd-old-1799130063", "etcd-old-1799130157", "etcd.bak"] {
+            fs::create_dir_all(data(name).member().join("snap")).unwrap();
+            fs::write(data(name).database(), "").unwrap();
+        }
+        assert_eq!(database_before_reset(&data("etcd")), Some(data("etcd-old-1799130157").database()));
     }
 
     #[test]

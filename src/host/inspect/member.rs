@@ -38,6 +38,7 @@ use super::settings::settings_report;
 use crate::host::data::directory::{DataDir, wal_directory};
 use crate::host::data::reader::DataReader;
 use crate::host::data::repair_evidence::{MemberFiles, RememberedState, read_repair_evidence};
+use crate::host::data::unused::members_before_reset;
 use crate::host::discovery::distribution::{etcd_with_invalid_manifest, etcd_with_invalid_unit};
 use crate::host::discovery::settings_source::settings_changed_at;
 use crate::host::files::{HostFiles, free_space};
@@ -152,7 +153,7 @@ fn inspect_member(
     }
     if let Some(paths) = &paths {
         inspection.read_data(paths, &mut etcd, reader);
-        if inspection.may_need_repair(&etcd) {
+        if inspection.may_need_repair(&etcd, &paths.data) {
             let mut repair = inspection.read_repair_evidence(paths, &etcd, &memory(is_default), reader);
             repair.own.setup.is_default = is_default;
             etcd.peering.old_url = old_peer_url(&setup, &etcd, &repair.own.peer_urls);
@@ -254,7 +255,7 @@ impl Inspection<'_> {
         }
     }
 
-    fn may_need_repair(&self, etcd: &LocalEtcd) -> bool {
+    fn may_need_repair(&self, etcd: &LocalEtcd, data: &DataDir) -> bool {
         // A learner still reports a leader that is dead.
         if !self.row.state.is_healthy() || self.row.learner {
             return true;
@@ -268,6 +269,12 @@ impl Inspection<'_> {
         // After a restore, the members of the old cluster may start again.
         if !etcd.restores.directories.is_empty() {
             return true;
+        }
+        // The same holds after a reset, until they have joined again.
+        for former in members_before_reset(self.setup, data) {
+            if !self.evidence.members.iter().any(|m| m.listed && former.has_peer_url(&m.peer_urls)) {
+                return true;
+            }
         }
         // A member that is alone, although its settings name peers, may have split from them.
         self.evidence.member_count() == 1 && etcd.peering.initial_urls.len() > etcd.peer_urls.len()

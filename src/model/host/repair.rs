@@ -45,7 +45,7 @@ pub struct RepairEvidence {
     /// Some writes of the newest copy of the data on this host, the newest first.
     pub writes: Vec<WriteSample>,
     pub unused_data: Option<UnusedData>,
-    /// Empty unless the data of this member is missing. The newest is first.
+    /// Empty unless the data of this member is missing. The highest revision is first.
     pub nearby_data: Vec<NearbyData>,
     /// The highest revision of this cluster that an earlier run has seen.
     pub remembered_revision: Option<Revision>,
@@ -111,6 +111,8 @@ pub struct OwnMember {
     pub previous_db: Option<PreviousDb>,
     pub is_db_absent: bool,
     pub origin: DataOrigin,
+    /// Whether a reset of k3s or RKE2 has left its former data on this host, however long ago.
+    pub was_reset: bool,
     /// Whether it runs as a voter and has a leader.
     pub has_quorum: bool,
     pub setup: OwnSetup,

@@ -37,7 +37,7 @@ fn join_again(host: &Host, member: &Host, distribution: Distribution) {
     let members = member.run("sed -n 's/^ETCD_INITIAL_CLUSTER=//p' added");
     let data = distribution.data_dir();
     host.run(&format!(
-        "rm -r {data}; mkdir {data}; printf {name} >{data}/name
+        "rm -rf {data}; mkdir {data}; printf {name} >{data}/name
          echo {members} >/run/initial-cluster; echo existing >/run/initial-cluster-state; {}",
         start_command(distribution)
     ));
@@ -83,7 +83,11 @@ fn restored_server_starts_and_the_others_join_it(distribution: Distribution) {
             .expect_copy(&distribution.member_name(m2), Some(6));
         assert!(!found.commands().contains(&&*start), "{:#}", found.report);
         m2.run(&found.command_of("which keys"));
-        assert!(found.command_of("choice A: read the manual").starts_with("https://docs."));
+        assert!(found.command_of("choice B: read the manual").starts_with("https://docs."));
+        if host.name == m1.name {
+            host.run(&format!("rm -r {}", distribution.data_dir()));
+            assert_eq!(diagnose_in_short(host).command_of("choice B: when its settings"), start);
+        }
         join_again(host, m2, distribution);
     }
     expect_keys(&cluster.hosts, 5);
@@ -117,6 +121,8 @@ fn old_servers_that_run_beside_the_restored_one_are_critical() {
     }
     wait_until_healthy(&cluster.hosts);
     assert!(rules(&diagnose_in_short(m1)).contains(&"separate_cluster"));
+    m2.try_run(&format!("{ACCEPT} --for 0s"));
+    assert_eq!(diagnose_in_short(m2).report["findings"][0]["name"], "separate_cluster");
     // Without metrics, no member reports its connections.
     m1.run("ip rule add pref 0 dport 2381 prohibit; ip rule add pref 1 table local; ip rule delete pref 0 table local");
     m1.try_run("curl -s 127.0.0.1:2381/metrics").expect_code(7);
@@ -128,7 +134,7 @@ fn old_servers_that_run_beside_the_restored_one_are_critical() {
         host.run(&k3s.stop_command());
     }
     for host in [m1, m3] {
-        diagnose_in_short(host).command_of("choice A: read the manual");
+        diagnose_in_short(host).command_of("choice B: read the manual");
         join_again(host, m2, k3s);
     }
     expect_keys(&cluster.hosts, 5);

@@ -1,7 +1,7 @@
 //! The settings name a data directory that does not exist, and etcdtop has never run on the host.
 
 use super::{Diagnosis, diagnose_in_short, expect_keys, expect_no_problem, put_keys};
-use crate::etcd_hosts::EtcdHosts;
+use crate::etcd_hosts::{EtcdHosts, etcdctl};
 use crate::host::Host;
 
 const START: &str = "systemctl start etcd";
@@ -51,6 +51,29 @@ fn data_beside_the_directory_of_the_service_is_shown_and_used() {
     use_directory(m1, "/srv/etcd/a.etcd");
     expect_keys(&cluster.hosts[..1], 5);
     expect_no_problem(m1);
+}
+
+#[test]
+fn data_beside_the_directory_comes_before_an_older_snapshot_and_its_test_restore() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    put_keys(m1, "key", 2);
+    m1.run(&format!("mkdir -p /var/backups; {}", etcdctl(m1, "snapshot save /var/backups/s.db")));
+    put_keys(m1, "key-later", 3);
+    install_service(m1, "/srv/etcd/a.etcd");
+    m1.run("etcdutl snapshot restore /var/backups/s.db --data-dir /srv/etcd/test.etcd");
+    m1.run("install -d -m 700 -o etcd /srv/etcd/default.etcd");
+    let report = m1.try_run("etcdtop diagnose --for 0s --snapshot-dir=/var/backups -o json").json();
+    let found = Diagnosis::new(report).expect_copy("/srv/etcd/a.etcd", Some(6)).expect_copy("s.db", Some(3));
+    assert_eq!(position(&found, "/srv/etcd/a.etcd"), 0);
+    assert!(position(&found, "find its data") < position(&found, "estore the snapshot"));
+
+    let plan = m1.run(&format!("{} --dry-run 2>&1", found.command_of("estore the snapshot")));
+    assert!(plan.lines().any(|row| row.contains("warning") && row.contains("/srv/etcd/a.etcd")), "{plan}");
+
+    m1.run("echo ETCD_DATA_DIR=/srv/etcd/a.etcd >>/etc/default/etcd; chown -R etcd: /srv/etcd");
+    m1.run(START);
+    expect_keys(&cluster.hosts[..1], 5);
 }
 
 #[test]

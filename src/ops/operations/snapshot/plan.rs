@@ -140,7 +140,9 @@ impl<'a> PlanBuilder<'a> {
         };
         match (&self.input.snapshot_space, source.db_size()) {
             (Some(Err(reason @ DirectoryError::NotMounted(mount_point))), _) => {
-                let mount = Change::new("mount it").by_shell(format!("mount {}", quoted_path(mount_point)));
+                let path = quoted_path(mount_point);
+                // Unlike systemd, `mount` does not create the mount point.
+                let mount = Change::new("mount it").by_shell(format!("mkdir -p {path} && mount {path}"));
                 let otherwise = Change::new(other).only_if("if that fails");
                 self.block(reason.to_string(), mount.measured().then(otherwise));
             }
