@@ -20,19 +20,31 @@ struct PrintedStep {
     command: Option<String>,
 }
 
+/// Returns the sentences about a quorum or a loss of data. A passed check is no risk.
+fn risks(text: &str) -> Vec<&str> {
+    const WORDS: [&str; 6] = ["quorum", " lose", " lost", " loss", "two clusters", "accept writes"];
+    let rows = text.lines().filter(|row| !row.trim_start().starts_with("ok  "));
+    let sentences = rows.flat_map(|row| row.split("  ")).flat_map(|cell| cell.split(". "));
+    sentences.map(str::trim).filter(|text| WORDS.iter().any(|word| text.contains(word))).collect()
+}
+
 /// Both streams of a command without `--explain`.
 struct Printed(String);
 
 impl Printed {
-    /// Also checks that the output has each warning of the plan.
+    /// Also checks that the output has each warning and each risk of the plan.
     #[track_caller]
     fn run(host: &Host, command: &str, code: i32) -> Self {
         let plan = host.try_run(&format!("{command} --dry-run --explain -o json")).json();
+        let explained = host.try_run(&format!("{command} --dry-run --explain 2>&1")).out;
         let short = host.try_run(&format!("{command} 2>&1")).expect_code(code).out;
         println!("{}# {command}\n{short}\n", host.name);
         let warnings = plan["checks"].as_array().unwrap().iter().filter(|check| check["result"] == "warn");
         let rows = short.lines().filter(|line| line.starts_with(" warning  "));
         assert_eq!(rows.count(), warnings.count(), "{short}\n{plan:#}");
+        for risk in risks(&explained) {
+            assert!(short.contains(risk), "no {risk:?} in\n{short}\n{explained}");
+        }
         Self(short)
     }
 
@@ -385,15 +397,16 @@ fn member_that_was_started_early_does_not_block_the_others() {
 fn learner_is_stopped_and_does_not_become_a_voter() {
     let cluster = EtcdHosts::start();
     let [m1, m2, m3] = &cluster.hosts;
+    m3.run(&format!("{STOP}; {WIPE}; echo ETCD_INITIAL_CLUSTER_STATE=existing >>/etc/default/etcd"));
+    wait_until_healthy(&cluster.hosts[..2]);
     // etcd refuses a change of the members until they have been connected for 5 s.
     let remove =
         etcdctl(m1, &format!("member remove $({} | grep m3 | cut -d, -f1)", etcdctl(m1, "member list")));
     wait_for("the removal", || m1.try_run(&remove).into_result());
-    m3.run(&format!("{STOP}; {WIPE}; echo ETCD_INITIAL_CLUSTER_STATE=existing >>/etc/default/etcd"));
     let add = etcdctl(m1, "member add m3 --learner --peer-urls https://10.77.0.3:2380");
     wait_for("the new learner", || m1.try_run(&add).into_result());
     m3.run("systemctl start etcd");
-    wait_for("its start", || m1.try_run(&etcdctl(m1, "member list | grep m3")).into_result());
+    wait_for("its start", || m1.try_run(&etcdctl(m1, "member list | grep ', started, m3,'")).into_result());
     let file = save_snapshot(m1);
     m1.copy_to(m2, &file);
     let restore = format!("etcdtop snapshot restore {file} --name m1 --data-dir /var/lib/etcd");
