@@ -22,7 +22,9 @@ pub use contexts::{FleetContext, FleetContexts, load_contexts, reject_cluster_fl
 pub use environment::{check_variables, env, journal_directory, snapshot_dir, state_directory};
 pub use error::{ConfigError, ValueError};
 pub use layers::{Flags, Inputs};
-pub use load::{config_path, load, load_for_pods, load_without_cluster, named_endpoints, named_file};
+pub use load::{
+    config_path, load, load_for_pods, load_without_cluster, named_endpoints, named_file, selecting_context,
+};
 pub use origin::{Origin, Sourced};
 pub use parsers::{parse_duration, parse_positive_duration, parse_size};
 pub use prometheus::PrometheusSettings;

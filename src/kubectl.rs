@@ -12,7 +12,7 @@ mod evidence;
 mod forward;
 
 pub use certificates::{DebugPod, PemFile, PemFiles, read_secrets};
-pub use discovery::{PodQuery, find_cluster};
+pub use discovery::{PodQuery, find_cluster, read_context};
 pub use error::{KubectlError, PluginError};
 pub(crate) use evidence::{read_evidence, read_log_since, read_recent_runs};
 pub(crate) use forward::{FORWARD_TIMEOUT, check_api_server, forward};

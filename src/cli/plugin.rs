@@ -9,7 +9,9 @@ use super::global_args::{DEFAULT_DEBUG_IMAGE, GlobalArgs};
 use super::output::{self, prompt};
 use super::runtime::run_with_workers;
 use crate::config::{Origin, Secret, Settings, Sourced, env};
-use crate::kubectl::{DebugPod, PemFile, PemFiles, PluginError, PodQuery, find_cluster, read_secrets};
+use crate::kubectl::{
+    DebugPod, PemFile, PemFiles, PluginError, PodQuery, find_cluster, read_context, read_secrets,
+};
 use crate::model::ConnectionFlag;
 use crate::model::host::pods::PodCluster;
 use crate::model::text::printable_lines;
@@ -69,6 +71,16 @@ pub fn find_pods(global: &GlobalArgs, settings: &mut Settings) -> Result<()> {
     }
     settings.use_pods(cluster, flags);
     Ok(())
+}
+
+/// Returns the context of the kubeconfig that is in effect. It needs no API server.
+pub fn context_name(global: &GlobalArgs) -> Option<String> {
+    if global.context.is_some() {
+        return global.context.clone();
+    }
+    let kubeconfig = global.plugin.kubeconfig.clone();
+    let query = PodQuery { kubeconfig, context: None, namespace: None, selector: None };
+    Some(run_with_workers(1, async { Ok(read_context(&query).await?) }).ok()?.name)
 }
 
 /// Adds the certificates that no flag has given. Without pods in the settings, it does nothing.

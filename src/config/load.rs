@@ -74,6 +74,18 @@ pub fn named_endpoints(inputs: &Inputs<'_>) -> Result<Option<Vec<Endpoint>>, Con
     Endpoint::parse_list(&text).map(Some).map_err(|error| ConfigError::Invalid(error.to_string()))
 }
 
+/// Returns the context that was named, or the current one unless other endpoints win over it.
+/// It reads no certificate.
+pub fn selecting_context(inputs: &Inputs<'_>) -> Result<Option<String>, ConfigError> {
+    let file = read_file(inputs)?;
+    let mut layers = Layers::new(inputs, file.as_ref());
+    layers.choose_context()?;
+    if !layers.is_context_named() && !layers.is_cluster_from_context() {
+        return Ok(None);
+    }
+    Ok(layers.context.map(|context| context.value))
+}
+
 /// Loads the settings of `kubectl etcdtop`. The kubeconfig selects the cluster, so only flags can add
 /// certificates or a user. The caller adds the endpoints with [`Settings::use_pods`].
 pub fn load_for_pods(inputs: &Inputs<'_>) -> Result<Settings, ConfigError> {

@@ -45,7 +45,8 @@ pub async fn find_cluster(query: &PodQuery) -> Result<PodCluster, PluginError> {
     select_cluster(context, query.selector.as_deref(), items(&list["items"]))
 }
 
-async fn read_context(query: &PodQuery) -> Result<KubeContext, PluginError> {
+/// Reads only the kubeconfig.
+pub async fn read_context(query: &PodQuery) -> Result<KubeContext, PluginError> {
     let name = query.context.clone().unwrap_or_default();
     let given = KubeContext { kubeconfig: query.kubeconfig.clone(), name, ..KubeContext::default() };
     let config = run_json(&given, &["config", "view", "--minify"]).await.map_err(|error| {

@@ -63,8 +63,7 @@ pub enum ExportNote {
     NewToken,
     #[strum(to_string = "these had not finished, and start again")]
     Unfinished,
-    #[strum(to_string = "skipped, because they are secret; add --show-secret, and --encryption-config \
-            if they are encrypted")]
+    #[strum(to_string = "skipped, because of --skip-secrets")]
     Secret,
     #[strum(to_string = "these lack fields that etcdtop does not know")]
     UnknownFields,

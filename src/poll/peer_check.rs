@@ -48,6 +48,7 @@ pub struct PeerCheckOptions {
     client: ConnectionOptions,
     known_members: Vec<MemberRecord>,
     snapshot_directory: Option<PathBuf>,
+    context: Option<String>,
     pub(crate) has_short_names: bool,
 }
 
@@ -65,6 +66,7 @@ impl PeerCheckOptions {
             client: ConnectionOptions { tls, insecure_skip_verify, ..ConnectionOptions::default() },
             known_members: known_members::recall(settings).into_iter().map(Into::into).collect(),
             snapshot_directory: snapshot_directory_to_search(settings),
+            context: settings.context_name().map(str::to_owned),
             has_short_names: settings.has_short_names(),
         }
     }
@@ -76,10 +78,16 @@ impl PeerCheckOptions {
         let mut snapshot_directories =
             state_directory().map(|state| remembered_snapshot_directories(&state)).unwrap_or_default();
         snapshot_directories.extend(self.snapshot_directory.clone());
+        let context = self.context.clone();
         if !is_first {
-            return RememberedState { snapshot_directories, ..RememberedState::default() };
+            return RememberedState { snapshot_directories, context, ..RememberedState::default() };
         }
-        RememberedState { members: self.known_members.clone(), snapshot_directories, ..state_of_this_host() }
+        RememberedState {
+            members: self.known_members.clone(),
+            snapshot_directories,
+            context,
+            ..state_of_this_host()
+        }
     }
 
     /// Asks all peers at once, and sets their states. Each call has a timeout of two seconds.

@@ -1,5 +1,6 @@
 //! Snapshots of real clusters: saves, copies, retention and drills.
 
+mod contexts;
 mod copies;
 mod directory;
 mod drill;

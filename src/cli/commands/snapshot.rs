@@ -1,5 +1,6 @@
 //! `etcdtop snapshot`: saves, verifies, inspects, restores and removes snapshots.
 
+mod context;
 mod copy;
 mod diff;
 mod directory;
@@ -56,7 +57,7 @@ pub enum SnapshotCommand {
     Drill(DrillArgs),
     /// Show the keys that were added, removed and changed between two snapshots, by resource
     Diff(DiffArgs),
-    /// Print hash, revision, keys and size of a snapshot, as etcdutl does
+    /// Print hash, revision, keys and size of a snapshot, as etcdutl does (exit: 0 valid, 1 damaged)
     Status(SnapshotFile),
     /// Show the contents of a snapshot: keys, sizes by prefix, and reclaimable space
     Inspect(SnapshotFile),
@@ -110,7 +111,7 @@ pub fn run(global: &GlobalArgs, command: &SnapshotCommand) -> Result<Exit> {
         SnapshotCommand::Save(args) => save::run(global, &settings, args),
         SnapshotCommand::List { directory } => directory::run_list(&settings, directory.as_deref()),
         SnapshotCommand::Diff(args) => diff::run(args, format),
-        SnapshotCommand::Prune(args) => directory::run_prune(&settings, args),
+        SnapshotCommand::Prune(args) => directory::run_prune(global, &settings, args),
         SnapshotCommand::Restore(args) => restore::run(global, &settings, args),
         SnapshotCommand::Get(args) => match (&args.key, &global.namespace) {
             (Some(key), None) => get::run(args, key, format),
@@ -120,7 +121,7 @@ pub fn run(global: &GlobalArgs, command: &SnapshotCommand) -> Result<Exit> {
         SnapshotCommand::Status(SnapshotFile { file }) => verify::run_status(file, format),
         SnapshotCommand::Drill(args) => {
             require_linux("a restore drill", "run it on a Linux host, or use etcdtop snapshot verify")?;
-            drill::run_command(&settings, args, format)
+            drill::run_command(global, &settings, args, format)
         }
         SnapshotCommand::Copy(args) => copy::run(args, format),
         SnapshotCommand::Inspect(SnapshotFile { file }) => inspect::run(file, format),

@@ -4,6 +4,7 @@
 //! 1. A snapshot is *current* if it has the ids of the cluster, and nothing shows another history.
 //!    These show one:
 //!    - Its writes differ from those in the db of this host.
+//!    - It was saved with another context, and this host has no db to compare it with.
 //!    - It is older than the last run of etcdtop, and has a higher revision than that run has seen.
 //!    - It was saved after a change of the cluster that the user has not accepted. For a file without
 //!      metadata, this counts only if the db of this host has at least its revision.
@@ -49,6 +50,7 @@ pub(super) struct ClusterIdentity<'a> {
     pub(crate) own: &'a OwnMember,
     pub(super) remembered: Option<&'a ClusterRecord>,
     pub(crate) changed_at: Option<Timestamp>,
+    pub(super) context: Option<&'a str>,
     /// Compressed snapshots are read up to this sum of bytes.
     pub(super) max_unpacked_size: u64,
 }
@@ -253,6 +255,9 @@ impl ClusterIdentity<'_> {
     /// Rule 1.
     fn is_current(&self, saved: &SavedSnapshot, facts: &SnapshotFacts) -> bool {
         if !facts.has_same_id || !self.is_accepted(saved) {
+            return false;
+        }
+        if self.db.is_none() && saved.is_of_other_context(self.context) {
             return false;
         }
         // The job of another tool also saves the cluster that has started empty, which has the same ids.

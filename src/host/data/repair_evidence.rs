@@ -78,6 +78,8 @@ pub struct RememberedState {
     pub member_directory: Option<DirectoryStamp>,
     pub members: Vec<MemberRecord>,
     pub snapshot_directories: Vec<PathBuf>,
+    /// The context that selects the cluster.
+    pub context: Option<String>,
 }
 
 /// Returns the evidence without asking any member, so all peers are unreachable.
@@ -218,6 +220,7 @@ impl EvidenceSources<'_> {
             own: &evidence.own,
             remembered: self.remembered,
             changed_at: self.memory.changed_at,
+            context: self.memory.context.as_deref(),
             max_unpacked_size: if files.is_copy_needed { MAX_UNPACKED_SIZE } else { 0 },
         };
         let found =

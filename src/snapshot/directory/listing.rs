@@ -83,6 +83,20 @@ impl SavedSnapshot {
         self.metadata.is_some() && self.problem.is_none()
     }
 
+    /// Returns the context with which the snapshot was saved, if there was one.
+    pub(crate) fn context(&self) -> Option<&str> {
+        let metadata = self.metadata.as_ref()?;
+        if metadata.cluster_name == metadata.cluster_id?.short_name() {
+            return None;
+        }
+        Some(&metadata.cluster_name)
+    }
+
+    /// Returns whether the snapshot was saved with another context than `context`. Both can have one cluster id.
+    pub(crate) fn is_of_other_context(&self, context: Option<&str>) -> bool {
+        context.is_some() && self.context().is_some() && self.context() != context
+    }
+
     /// Returns whether only the operator may remove the file.
     pub(crate) fn is_held(&self) -> bool {
         // A full disk or a crash can leave a renamed file without its hold file.

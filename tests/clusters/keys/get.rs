@@ -164,10 +164,11 @@ async fn snapshot_has_a_deleted_object_until_the_compaction() {
     // The meta pages are lost too, and the file is cut.
     bytes[..8_192].fill(0);
     std::fs::write(&file, &bytes[..bytes.len() - 40]).unwrap();
-    let rescued = from_file(&[key, "--revision", &first.to_string()]);
+    assert_fails(&from_file(&["again"]), 1, "--skip-unreadable");
+    let rescued = from_file(&[key, "--revision", &first.to_string(), "--skip-unreadable"]);
     assert!(rescued.code == 0 && rescued.out == "first\n", "{}", rescued.all());
     assert!(rescued.err.contains("warning") && rescued.err.contains("is damaged"), "{}", rescued.all());
-    assert_fails(&from_file(&["missing"]), 1, "is damaged");
+    assert_fails(&from_file(&["missing", "--skip-unreadable"]), 1, "is damaged");
 
     let output = wait_for("the compaction", || {
         // The compaction can time out and still take place.

@@ -195,17 +195,27 @@ async fn deleted_namespace_is_printed_as_it_was_until_the_compaction() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn namespace_without_secrets_needs_no_flag() {
+    let shop = ShopCluster::start().await;
+    shop.cluster.etcdctl(&["del", "--prefix", "/registry/secrets/shop/"]);
+    let output = export(&shop.save(), &EVERYTHING[1..]);
+    assert!(output.code == 0 && output.out.contains("kind: Deployment"), "{}", output.all());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn secrets_of_a_namespace_need_a_request_and_the_right_key() {
     let shop = ShopCluster::start().await;
     let file = shop.save();
-    let withheld = export(&file, &EVERYTHING[1..]);
-    assert_says(
-        &withheld,
-        &[
-            "add --show-secret, and --encryption-config if they are encrypted:\n          secrets: db, web-token\n",
-        ],
-    );
-    assert!(!withheld.out.contains("kind: Secret"), "{}", withheld.out);
+    assert_fails(&export(&file, &EVERYTHING[1..]), 3, "secrets: db, web-token");
+    let kinds = |flags: &[&str]| {
+        let output = export(&file, flags);
+        assert_eq!(output.code, 0, "{}", output.all());
+        output.out.lines().filter(|line| line.starts_with("kind: ")).map(str::to_owned).collect::<Vec<_>>()
+    };
+    let (secrets, others): (Vec<_>, Vec<_>) =
+        kinds(&EVERYTHING).into_iter().partition(|k| k == "kind: Secret");
+    assert!(!secrets.is_empty() && !others.is_empty());
+    assert_eq!(kinds(&["--skip-secrets", "--encryption-config", ENCRYPTION]), others);
     assert_fails(&export(&file, &["--show-secret"]), 1, "aescbc:v1:key1; add --encryption-config");
     let secret = ["snapshot", "get", &file, "/registry/secrets/shop/db", "--encryption-config", ENCRYPTION];
     assert_fails(&run(&secret), 3, "--show-secret");

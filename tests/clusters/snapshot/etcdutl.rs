@@ -173,6 +173,23 @@ fn damaged_file_exits_1_and_names_the_page() {
     assert!(output.code == 1 && output.all().contains("/nonexistent/x.db: No such file"), "{}", output.all());
 }
 
+#[test]
+fn status_exits_1_if_only_the_checksum_shows_the_damage() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("x.db");
+    let status = |bytes: &[u8]| {
+        std::fs::write(&file, bytes).unwrap();
+        run(&["snapshot", "status", file.to_str().unwrap()]).code
+    };
+    let mut bytes =
+        std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/snapshot-3.6.db")).unwrap();
+    assert_eq!(status(&bytes), 0);
+    // The rest of a meta page is unused.
+    bytes[4095] ^= 1;
+    assert_eq!(status(&bytes), 1);
+    assert_eq!(status(&bytes[..bytes.len() - 32]), 0, "a db without a checksum");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn inspect_estimates_size_after_compaction_and_defragmentation() {
     let cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;

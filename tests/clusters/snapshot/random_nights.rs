@@ -49,7 +49,7 @@ async fn play_fixed_night(host: &mut SavingHost, night: u32) {
 fn offered_files(directory: &Path) -> Vec<Night> {
     let saved = list(directory).unwrap().snapshots;
     let cluster = saved.iter().find_map(|s| s.metadata.as_ref()?.cluster_id).unwrap();
-    restore_candidates(&saved, cluster, None).iter().map(|copy| fs::read(&copy.path).unwrap()).collect()
+    restore_candidates(&saved, cluster, None, None).iter().map(|copy| fs::read(&copy.path).unwrap()).collect()
 }
 
 /// Writes and deletes keys, and compacts. Most keys can have a lease, and be gone the next day.

@@ -242,8 +242,12 @@ fn hostile_snapshot_controls_neither_terminal_nor_shell() {
     let directory_path = directory.path().to_str().unwrap();
     let data_dir = format!("--data-dir={directory_path}/data");
     let restore = ["snapshot", "restore", &file, &data_dir, "--dry-run", "--explain"];
+    let bytes = std::fs::read(&file).unwrap();
+    let without_checksum = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&without_checksum, &bytes[..bytes.len() - 32]).unwrap();
     for (args, code) in [
-        (&["snapshot", "status", &file][..], 0),
+        (&["snapshot", "status", without_checksum.path().to_str().unwrap()][..], 0),
+        (&["snapshot", "status", &file], 1),
         (&["snapshot", "inspect", &file], 0),
         (&["snapshot", "verify", &file], 1),
         (&["snapshot", "drill", &file], 1),

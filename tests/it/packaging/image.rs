@@ -1,5 +1,7 @@
 //! Checks the Dockerfile without a container engine: the manifests rely on these properties.
 
+use serde_json::Value;
+
 use crate::common::repository::read;
 
 /// The instructions of the Dockerfile. Lines that end with a backslash are joined.
@@ -53,4 +55,23 @@ fn image_matches_the_manifests() {
                 .contains(&format!("image: etcdtop:{version}\n"))
         );
     }
+}
+
+#[test]
+fn image_and_its_examples_keep_the_snapshots_on_a_volume() {
+    const STATE: &str = "/var/lib/etcdtop";
+    assert_eq!(last_stage("VOLUME"), STATE);
+    for file in ["packaging/Dockerfile", "docs/start/install.md"] {
+        let text = read(file).replace("\\\n", "");
+        let command = text.lines().find(|line| line.contains("docker run")).unwrap();
+        assert!(command.contains(&format!(":{STATE} ")), "{command}");
+    }
+    let page = read("docs/start/kubernetes.md");
+    let yaml = page.split("```yaml\n").nth(1).unwrap().split("```").next().unwrap();
+    let pod: Value = serde_saphyr::from_str(yaml).unwrap();
+    let find = |list: &Value, field: &str, value: &Value| {
+        list.as_array().unwrap().iter().find(|item| item[field] == *value).unwrap().clone()
+    };
+    let mount = find(&pod["spec"]["containers"][0]["volumeMounts"], "mountPath", &STATE.into());
+    assert_eq!(find(&pod["spec"]["volumes"], "name", &mount["name"])["hostPath"]["path"], STATE);
 }

@@ -13,7 +13,7 @@ use crate::model::host::repair::DataCopy;
 use crate::model::units::time_between;
 use crate::model::{ClusterEvidence, ClusterId, ClusterView, Revision};
 use crate::ops::journal::history;
-use crate::ops::{SnapshotLister, find_restore_candidates};
+use crate::ops::{SnapshotLister, context_of, find_restore_candidates};
 use crate::os::files::directory_of;
 use crate::snapshot::last_drill;
 
@@ -47,8 +47,16 @@ pub async fn latest_snapshot(
     if let Some(cluster) = evidence.lost_cluster() {
         let directory = snapshot_dir(settings);
         let change = evidence.alarming_change().cloned();
+        let context = context_of(evidence).map(str::to_owned);
         let search = spawn_blocking(move || {
-            find_restore_candidates(state_directory().as_deref(), &directory, cluster, change.as_ref())
+            let state = state_directory();
+            find_restore_candidates(
+                state.as_deref(),
+                &directory,
+                cluster,
+                context.as_deref(),
+                change.as_ref(),
+            )
         });
         let Ok(Ok(restore_candidates)) = timeout(DIRECTORY_TIMEOUT, search).await else {
             return KnownSnapshot::default();

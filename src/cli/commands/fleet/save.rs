@@ -85,7 +85,8 @@ fn check(args: &SaveArgs) -> Result<()> {
         warning!("--all-contexts ignores --metrics-file: save each context by itself");
     }
     let problem = if !args.keep.is_empty() {
-        "--keep flags do not work with --all-contexts: save first, then run `etcdtop snapshot prune`"
+        "--keep flags do not work with --all-contexts: save first, then run `etcdtop --context NAME snapshot prune` \
+         for each context"
     } else if args.member.is_some() {
         "--all-contexts and --member cannot be combined: without --member, etcdtop uses a healthy follower \
          of each cluster"

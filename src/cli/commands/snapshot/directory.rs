@@ -11,8 +11,10 @@ use itertools::Itertools;
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::context::Context;
 use crate::cli::connect::output_format;
 use crate::cli::exit::Exit;
+use crate::cli::global_args::GlobalArgs;
 use crate::cli::output::{
     Table, TextReport, Tone, format_revision, or_dash, print_json, print_row, print_warning, prompt,
     report_removal, warn_if_unwritten,
@@ -31,7 +33,7 @@ use crate::snapshot::{
 
 #[derive(Args, Debug)]
 pub struct PruneArgs {
-    /// The directory with the snapshots, which can be of several clusters [default: --snapshot-dir]
+    /// The directory; with a context, only the snapshots of that context count [default: --snapshot-dir]
     #[arg(value_hint = ValueHint::DirPath)]
     directory: Option<PathBuf>,
     #[command(flatten)]
@@ -86,9 +88,7 @@ impl<'a> SnapshotRow<'a> {
             decision: None,
             is_damaged: saved.is_damaged,
             is_held: saved.is_held(),
-            context: metadata
-                .filter(|m| m.cluster_id.is_some_and(|id| m.cluster_name != id.short_name()))
-                .map(|m| m.cluster_name.clone()),
+            context: saved.context().map(str::to_owned),
         }
     }
 
@@ -187,7 +187,7 @@ pub(super) fn run_list(settings: &Settings, named: Option<&Path>) -> Result<Exit
     Ok(Exit::Done)
 }
 
-pub(super) fn run_prune(settings: &Settings, args: &PruneArgs) -> Result<Exit> {
+pub(super) fn run_prune(global: &GlobalArgs, settings: &Settings, args: &PruneArgs) -> Result<Exit> {
     if settings.read_only.value && !args.dry_run {
         let origin = &settings.read_only.origin;
         let reason = format!("read-only ({origin}): nothing is removed; to allow it, use --read-only=false");
@@ -200,6 +200,9 @@ pub(super) fn run_prune(settings: &Settings, args: &PruneArgs) -> Result<Exit> {
         ));
     }
     let (directory, mut listing) = read_directory(settings, args.directory.as_deref())?;
+    if let Some(context) = Context::find(global)? {
+        context.limit(&mut listing);
+    }
     // etcdctl also writes `FILE.db.part`, and does not lock it.
     listing
         .partial_files

@@ -10,8 +10,10 @@ use color_eyre::eyre::{bail, eyre};
 use jiff::Timestamp;
 use tokio::task::spawn_blocking;
 
+use super::context::Context;
 use super::verify::print_damages;
 use crate::cli::exit::Exit;
+use crate::cli::global_args::GlobalArgs;
 use crate::cli::headless::metrics;
 use crate::cli::output::{format_revision, print_json, print_warning};
 use crate::cli::runtime::{
@@ -19,6 +21,7 @@ use crate::cli::runtime::{
 };
 use crate::config::{OutputFormat, Settings, parse_positive_duration, snapshot_dir};
 use crate::drill::{DrillError, DrillReport, drill};
+use crate::model::text::printable;
 use crate::model::units::quantity;
 use crate::os::programs;
 use crate::os::signals::Signals;
@@ -26,7 +29,7 @@ use crate::snapshot::{SnapshotMetadata, Verification, list, verify_and_store};
 
 #[derive(Args, Debug)]
 pub struct DrillArgs {
-    /// A snapshot, or a directory for its newest snapshot [default: --snapshot-dir]
+    /// A snapshot, or a directory for its newest snapshot, of the context if there is one [default: --snapshot-dir]
     #[arg(value_hint = ValueHint::AnyPath)]
     path: Option<PathBuf>,
     /// Fail after this time
@@ -39,20 +42,35 @@ pub struct DrillArgs {
 
 impl DrillArgs {
     /// The newest snapshot is used even if it is damaged: the drill of an older one would hide that.
-    fn file(&self, settings: &Settings) -> Result<PathBuf> {
+    fn file(&self, global: &GlobalArgs, settings: &Settings) -> Result<PathBuf> {
         let directory = match &self.path {
             Some(file) if !file.is_dir() => return Ok(file.clone()),
             directory => directory.clone().unwrap_or_else(|| snapshot_dir(settings)),
         };
         let name = directory.display();
         let listing = list(&directory).map_err(|e| eyre!("no snapshot in {name} can be used: {e}"))?;
-        let newest = listing.snapshots.into_iter().next();
-        Ok(newest.ok_or_else(|| eyre!("no snapshot in {name}: save one, or name another directory"))?.path)
+        let Some(context) = Context::find(global)? else {
+            let Some(newest) = listing.snapshots.into_iter().next() else {
+                bail!("no snapshot in {name}: save one, or name another directory");
+            };
+            return Ok(newest.path);
+        };
+        match context.newest(&listing.snapshots) {
+            Some(file) => Ok(file.to_owned()),
+            None => {
+                bail!("no snapshot of context {} in {name}: save one, or name a file", printable(&context.0))
+            }
+        }
     }
 }
 
-pub(super) fn run_command(settings: &Settings, args: &DrillArgs, format: OutputFormat) -> Result<Exit> {
-    let file = args.file(settings);
+pub(super) fn run_command(
+    global: &GlobalArgs,
+    settings: &Settings,
+    args: &DrillArgs,
+    format: OutputFormat,
+) -> Result<Exit> {
+    let file = args.file(global, settings);
     let cluster = cluster_label(settings, file.as_deref().ok());
     let result = file.and_then(|file| run(&file, format, args.timeout));
     if let Some(metrics_file) = &args.metrics_file {
@@ -62,7 +80,7 @@ pub(super) fn run_command(settings: &Settings, args: &DrillArgs, format: OutputF
     result
 }
 
-/// Returns the label that `snapshot save` has used. The snapshot can be of another cluster than the context.
+/// Returns the label that `snapshot save` has used. A named file can be of another cluster than the context.
 fn cluster_label(settings: &Settings, file: Option<&Path>) -> Option<String> {
     let context = settings.context.as_ref().map(|context| context.value.clone());
     match file.and_then(SnapshotMetadata::read_valid) {

@@ -35,9 +35,12 @@ pub struct SnapshotGetArgs {
     /// Decrypt objects with the keys in this file, the --encryption-provider-config of the API server
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, conflicts_with_all = ["raw", "metadata"])]
     encryption_config: Option<PathBuf>,
-    /// With --namespace: skip objects that cannot be read, and print the others
-    #[arg(long, conflicts_with = "KEY")]
+    /// Skip what cannot be read: for a KEY, the damaged parts of the file; with --namespace, single objects
+    #[arg(long)]
     pub(super) skip_unreadable: bool,
+    /// With --namespace: leave out the Secrets, and print the other objects
+    #[arg(long, conflicts_with_all = ["KEY", "show_secret"])]
+    pub(super) skip_secrets: bool,
     /// With --namespace: the --etcd-prefix of the API server, if several clusters share this etcd
     #[arg(long, value_name = "PREFIX", value_hint = ValueHint::Other, conflicts_with = "KEY")]
     pub(super) etcd_prefix: Option<String>,
@@ -74,7 +77,11 @@ pub(super) fn run(args: &SnapshotGetArgs, key: &OsStr, format: OutputFormat) -> 
         Ok(snapshot) => {
             find_key(snapshot, key_bytes, max_revision).map_err(|damage| eyre!("{file}: {damage}"))?
         }
-        Err(_) => rescue_key(&args.file, key_bytes, max_revision)?,
+        Err(_) if args.skip_unreadable => rescue_key(&args.file, key_bytes, max_revision)?,
+        Err(damage) => bail!(
+            "{file} is damaged: {damage}. The value could be outdated or have wrong bytes. Use another \
+             snapshot, or add --skip-unreadable, and check the value before you use it"
+        ),
     };
     let Some(mut stored) = found.last_value else {
         let limit = args.revision.map(|_| format!(" up to revision {}", format_revision(max_revision)));

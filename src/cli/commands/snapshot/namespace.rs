@@ -35,7 +35,7 @@ pub(super) fn run(args: &SnapshotGetArgs, namespace: &str, format: OutputFormat)
     let snapshot = open_unless_damaged(&args.file)?.map_err(|damage| {
         eyre!(
             "{file} is damaged: {damage}. Objects of the namespace could be missing or outdated; use \
-             another snapshot, or read single keys without --namespace"
+             another snapshot, or read single keys with --skip-unreadable"
         )
     })?;
     let mut objects = StoredObjects { values: ValueReader::new(&snapshot), encryption };
@@ -48,6 +48,9 @@ pub(super) fn run(args: &SnapshotGetArgs, namespace: &str, format: OutputFormat)
         if !exporter.export(&entry, &mut report)?.is_empty() {
             selected.push(entry);
         }
+    }
+    if !args.skip_secrets && report.refuses_secrets() {
+        return Ok(Exit::Refused);
     }
     if report.has_unreadable_objects() && !args.skip_unreadable {
         report.print_unreadable();

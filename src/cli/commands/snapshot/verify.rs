@@ -20,7 +20,9 @@ const MAX_PRINTED_DAMAGES: usize = 20;
 
 pub(super) fn run_status(file: &Path, format: OutputFormat) -> Result<Exit> {
     let snapshot = Snapshot::open(file)?;
-    let report = verify_file(&snapshot, VerifyDepth::Status)?;
+    // Backup scripts use this command to check a file.
+    let depth = if snapshot.trailer().is_some() { VerifyDepth::Full } else { VerifyDepth::Status };
+    let report = verify_file(&snapshot, depth)?;
     // The values of a damaged file could be wrong.
     if !report.damages.is_empty() {
         print_damages(file, &report.damages);
@@ -31,11 +33,7 @@ pub(super) fn run_status(file: &Path, format: OutputFormat) -> Result<Exit> {
 }
 
 fn format_status(snapshot: &Snapshot, s: &SnapshotStatus) -> Table {
-    let kind = if snapshot.trailer().is_some() {
-        "with a checksum (use verify to check it)"
-    } else {
-        "raw db file, no checksum"
-    };
+    let kind = if snapshot.trailer().is_some() { "checksum verified" } else { "raw db file, no checksum" };
     let row = vec![
         format!("{:x}", s.hash),
         format_revision(s.revision),

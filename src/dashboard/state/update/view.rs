@@ -23,7 +23,7 @@ use crate::model::units::{age, time_between};
 use crate::model::{
     ClusterEvidence, ClusterId, ClusterView, Event, MemberState, Sentence, Severity, UntrustedText, sentence,
 };
-use crate::ops::restore_candidates;
+use crate::ops::{context_of, restore_candidates};
 
 pub(super) const MAX_EVENTS: usize = 1_000;
 
@@ -171,7 +171,9 @@ fn diagnose_view(state: &mut State, evidence: &ClusterEvidence) -> Diagnosis {
         .lost_cluster()
         .filter(|lost| is_complete && evidence.cluster_id.is_none_or(|id| id == *lost));
     let candidates = match lost {
-        Some(lost) => restore_candidates(snapshots.saved(), lost, evidence.alarming_change()),
+        Some(lost) => {
+            restore_candidates(snapshots.saved(), lost, context_of(evidence), evidence.alarming_change())
+        }
         None => Vec::new(),
     };
     let intact = if evidence.lost_cluster().is_none() { evidence.cluster_id } else { None };

@@ -171,13 +171,20 @@ fn record_prefixes(view: &ClusterView) -> Vec<String> {
     prefixes
 }
 
-/// Returns the context that selects the cluster, or else its short name.
-/// Endpoints on the command line win over a context.
-pub fn name_in_metadata(evidence: &ClusterEvidence) -> String {
+/// Returns the context that selects the cluster. Endpoints on the command line win over a context.
+pub fn context_of(evidence: &ClusterEvidence) -> Option<&str> {
     let flags = &evidence.connection.etcdtop;
-    match flags.iter().find(|flag| flag.name == "context") {
-        Some(context) if flags.iter().all(|flag| flag.name != "endpoints") => context.value.clone(),
-        _ => evidence.cluster_id.map(ClusterId::short_name).unwrap_or_default(),
+    if flags.iter().any(|flag| flag.name == "endpoints") {
+        return None;
+    }
+    Some(&flags.iter().find(|flag| flag.name == "context")?.value)
+}
+
+/// Returns the context that selects the cluster, or else its short name.
+pub fn name_in_metadata(evidence: &ClusterEvidence) -> String {
+    match context_of(evidence) {
+        Some(context) => context.to_owned(),
+        None => evidence.cluster_id.map(ClusterId::short_name).unwrap_or_default(),
     }
 }
 
@@ -205,6 +212,7 @@ pub fn find_restore_candidates(
     journals: Option<&Path>,
     directory: &Path,
     cluster: ClusterId,
+    context: Option<&str>,
     change: Option<&ClusterChange>,
 ) -> Vec<DataCopy> {
     let last = journals.and_then(|journals| history::read(journals, cluster).last_snapshot_file);
@@ -223,7 +231,7 @@ pub fn find_restore_candidates(
         }
         saved.extend(list(directory).unwrap_or_default().snapshots);
     }
-    restore_candidates(&saved, cluster, change)
+    restore_candidates(&saved, cluster, context, change)
 }
 
 /// Returns the snapshots that can restore a cluster that does not respond, or that has had a `change`.
@@ -232,11 +240,13 @@ pub fn find_restore_candidates(
 pub fn restore_candidates(
     saved: &[SavedSnapshot],
     cluster: ClusterId,
+    context: Option<&str>,
     change: Option<&ClusterChange>,
 ) -> Vec<DataCopy> {
-    let last = saved.iter().filter(|s| is_good(s, cluster, change)).max_by_key(|s| s.taken_at);
+    let saved = saved.iter().filter(|s| !s.is_of_other_context(context));
+    let last = saved.clone().filter(|s| is_good(s, cluster, change)).max_by_key(|s| s.taken_at);
     let mut candidates = Vec::new();
-    for snapshot in saved.iter().filter(|s| !s.is_damaged) {
+    for snapshot in saved.filter(|s| !s.is_damaged) {
         let Some(revision) = candidate_revision(snapshot, cluster, last) else { continue };
         candidates.push(DataCopy {
             path: snapshot.path.clone(),
@@ -358,7 +368,10 @@ mod tests {
         let cluster = healthy(3).cluster_id.unwrap();
         let mut saved = listing().snapshots;
         let paths = |saved: &[SavedSnapshot]| {
-            restore_candidates(saved, cluster, None).into_iter().map(|copy| copy.path).collect::<Vec<_>>()
+            restore_candidates(saved, cluster, None, None)
+                .into_iter()
+                .map(|copy| copy.path)
+                .collect::<Vec<_>>()
         };
         assert_eq!(paths(&saved), [saved[0].path.clone()]);
         saved[1].hold = Some(hold());

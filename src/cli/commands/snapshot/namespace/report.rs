@@ -45,6 +45,20 @@ impl ExportReport {
         !self.unreadable.is_empty()
     }
 
+    /// Prints the refusal if Secrets were left out.
+    pub fn refuses_secrets(&self) -> bool {
+        let Some(secrets) = self.notes.get(&ExportNote::Secret) else { return false };
+        let mut out = TextReport::default();
+        out.row(Tone::Critical, "refused", "nothing was printed, because the namespace has Secrets:");
+        secrets.add_to(&mut out);
+        out.more(
+            "To print them too, add --show-secret. If they are encrypted, also add --encryption-config FILE.",
+        );
+        out.more("To leave them out, add --skip-secrets. An operator may then create new passwords for the old data.");
+        out.print_on_stderr();
+        true
+    }
+
     /// `prefix` is that of the API server.
     pub fn print(&self, file: &Path, prefix: &str) {
         if let Some(first) = self.definitions.first() {
@@ -99,6 +113,11 @@ impl ObjectList {
     fn print(&self, severity: Severity, heading: &str) {
         let mut out = TextReport::default();
         out.row(severity, severity.as_str(), format!("{heading}:"));
+        self.add_to(&mut out);
+        out.print_on_stderr();
+    }
+
+    fn add_to(&self, out: &mut TextReport) {
         for (resource, (names, count)) in &self.0 {
             let more = match count - names.len() {
                 0 => String::new(),
@@ -106,6 +125,5 @@ impl ObjectList {
             };
             out.more(format!("{resource}: {}{more}", names.join(", ")));
         }
-        out.print_on_stderr();
     }
 }

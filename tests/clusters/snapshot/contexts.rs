@@ -1,0 +1,121 @@
+//! Two contexts share the default snapshot directory.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use etcdtop::sandbox::SandboxOptions;
+use tempfile::TempDir;
+
+use crate::common::proxy::free_port;
+use crate::common::run::{RunOutput, json, run_with};
+use crate::common::wait_timeout;
+use crate::support::cluster::TestCluster;
+
+struct Laptop(TempDir);
+
+impl Laptop {
+    fn new(prod: &TestCluster, pay: &TestCluster) -> Self {
+        let laptop = Self(tempfile::tempdir().unwrap());
+        let (prod, pay) = (prod.endpoints_text(), pay.endpoints_text());
+        let text =
+            format!("[contexts.prod]\nendpoints = ['{prod}']\n[contexts.pay]\nendpoints = ['{pay}']\n");
+        fs::write(laptop.config(), text).unwrap();
+        laptop
+    }
+
+    fn config(&self) -> PathBuf {
+        self.0.path().join("config.toml")
+    }
+
+    fn choose(&self, context: &str) {
+        let text = fs::read_to_string(self.config()).unwrap();
+        fs::write(self.config(), format!("current_context = '{context}'\n{text}")).unwrap();
+    }
+
+    fn run(&self, command: &str, code: i32) -> RunOutput {
+        let (home, config) = (self.0.path().to_str().unwrap(), self.config());
+        let env =
+            [("XDG_STATE_HOME", home), ("XDG_DATA_HOME", home), ("ETCDTOP_CONFIG", config.to_str().unwrap())];
+        let output = run_with(&command.split(' ').collect::<Vec<_>>(), &env);
+        assert_eq!(output.code, code, "{command}: {}", output.all());
+        output
+    }
+
+    fn save(&self, cluster: &TestCluster, flag: &str) -> PathBuf {
+        cluster.etcdctl(&["put", "key", "value"]);
+        self.run(&format!("snapshot save {flag}"), 0).out.trim().into()
+    }
+
+    #[track_caller]
+    fn expect_drill(&self, command: &str, file: &Path) {
+        let output = self.run(command, 0);
+        assert!(output.err.contains(file.to_str().unwrap()), "not {}: {}", file.display(), output.all());
+    }
+}
+
+async fn two_clusters(peers: fn() -> Vec<(u16, String)>) -> (TestCluster, TestCluster) {
+    let options = || SandboxOptions { members: 1, peers: peers(), ..SandboxOptions::default() };
+    TestCluster::start_two(options(), options()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prune_removes_only_the_files_of_its_context() {
+    let (prod, pay) = two_clusters(Vec::new).await;
+    let laptop = Laptop::new(&prod, &pay);
+    let by_flag = format!("--endpoints={}", prod.endpoints_text());
+    let mut old = Vec::new();
+    for (cluster, flag) in [(&prod, "--context=prod"), (&pay, "--context=pay"), (&prod, &by_flag)] {
+        old.push(laptop.save(cluster, flag));
+        laptop.save(cluster, flag);
+    }
+    drop((prod, pay));
+    let prune = |flags: &str| {
+        laptop.run(&format!("snapshot prune --keep-last=1 --yes{flags}"), 0);
+        old.iter().map(|file| file.exists()).collect::<Vec<_>>()
+    };
+    let rows = json(&laptop.run("snapshot prune --keep-last=1 --dry-run -o json", 0));
+    assert_eq!(rows.as_array().unwrap().len(), 6, "without a context, all clusters count");
+    assert_eq!(prune(" --context=pay"), [true, false, true]);
+    laptop.choose("prod");
+    assert_eq!(prune(""), [false, false, true]);
+    assert_eq!(prune(&format!(" {by_flag}")), [false, false, false], "endpoints win over current_context");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn drill_takes_the_newest_file_of_its_context() {
+    let (prod, pay) = two_clusters(Vec::new).await;
+    let laptop = Laptop::new(&prod, &pay);
+    let of_prod = laptop.save(&prod, "--context=prod");
+    let by_etcdctl = |cluster: &TestCluster, name: &str| {
+        let file = of_prod.with_file_name(name);
+        cluster.etcdctl(&["snapshot", "save", file.to_str().unwrap()]);
+        file
+    };
+    by_etcdctl(&prod, "a.db");
+    laptop.run("--context=pay snapshot drill", 1);
+    let of_pay = laptop.save(&pay, "--context=pay");
+    laptop.expect_drill("snapshot drill", &of_pay);
+    laptop.expect_drill(&format!("--context=prod snapshot drill {}", of_pay.display()), &of_pay);
+    let newest = by_etcdctl(&prod, "b.db");
+    by_etcdctl(&pay, "c.db");
+    drop((prod, pay));
+    laptop.expect_drill("--context=prod snapshot drill", &newest);
+    fs::write(&newest, "damaged").unwrap();
+    laptop.run("--context=prod snapshot drill", 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_of_a_wiped_cluster_is_not_advised_from_another_context_with_its_id() {
+    // A single member never connects to its peer URL.
+    let (mut prod, pay) = two_clusters(|| vec![(free_port(), "127.0.0.1:1".into())]).await;
+    let laptop = Laptop::new(&prod, &pay);
+    let of_prod = laptop.save(&prod, "--context=prod");
+    let of_pay = laptop.save(&pay, "--context=pay");
+    prod.kill(0);
+    prod.delete_data(0).unwrap();
+    prod.restart(0).unwrap();
+    prod.wait_ready(wait_timeout()).await.unwrap();
+    let report = laptop.run("--context=prod diagnose --for=0s -o json", 2).out;
+    let is_named = |file: &Path| report.contains(file.to_str().unwrap());
+    assert_eq!([is_named(&of_prod), is_named(&of_pay)], [true, false], "{report}");
+}
