@@ -16,7 +16,7 @@ use self::client::ReadOnly;
 pub(crate) use self::client::own_reads;
 use self::token::TokenRenewal;
 use super::connection_options::MIN_KEEPALIVE;
-use super::error::EtcdError;
+use super::error::{EtcdError, is_old_auth_revision};
 use super::permit::Permit;
 use super::stream::{Dialer, LastError, Protocol};
 use crate::host::log::own_calls::{MARKER_LIMIT, RECORDS_PAGE};
@@ -45,6 +45,7 @@ pub struct KvHash {
 pub struct Connection {
     pub(super) client: ReadOnly<Client>,
     renewal: TokenRenewal,
+    has_password: bool,
     last_error: LastError,
     certificate: Option<PeerCertificate>,
     /// [`Self::verify_member`] sets this.
@@ -70,6 +71,8 @@ fn window_size(latency: Duration) -> u32 {
 /// The limit is in bytes. tonic accepts 4 MiB by default, but `--max-request-bytes` can allow larger values.
 pub(super) const MAX_VALUE_RESPONSE: usize = 256 << 20;
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Each change of users or roles outdates a JWT, also one that is only milliseconds old.
+const MAX_LOGINS: usize = 3;
 
 impl Dialer {
     /// Connects to a member and checks that it is `member` of `cluster`.
@@ -110,7 +113,7 @@ impl Dialer {
         };
         let mut login = ConnectOptions::new();
         if let Some(user) = &options.user {
-            login = login.with_user(user.name.clone(), user.password.expose()).with_auto_token_refresh(true);
+            login = login.with_user(user.name.clone(), user.password.expose());
         }
         let renewal = TokenRenewal::default();
         let connecting = ReadOnly::connect(renewal.observe(channel), login);
@@ -119,7 +122,14 @@ impl Dialer {
             Ok(Err(e)) => return Err(convert_error(e, &last_error)),
             Err(_) => return Err(EtcdError::AuthTimeout { after: options.command_timeout }),
         };
-        Ok(Connection { client, renewal, last_error, certificate, cluster: None })
+        Ok(Connection {
+            client,
+            renewal,
+            has_password: options.user.is_some(),
+            last_error,
+            certificate,
+            cluster: None,
+        })
     }
 }
 
@@ -131,7 +141,7 @@ impl Connection {
 
     /// Calls `Maintenance.Status`, which the member answers without Raft.
     pub async fn status(&self, limit: Duration) -> Result<MemberStatus, EtcdError> {
-        let reply = self.call(limit, self.client.maintenance().status()).await?;
+        let reply = self.call(limit, || async { self.client.maintenance().status().await }).await?;
         let header = reply
             .header()
             .ok_or_else(|| EtcdError::NotEtcd { reason: "a Status response without a header".into() })?;
@@ -163,7 +173,7 @@ impl Connection {
 
     /// Like [`Self::members`], with the header of the response.
     pub(crate) async fn member_list(&self, limit: Duration) -> Result<MemberList, EtcdError> {
-        let reply = self.call(limit, self.client.cluster().member_list()).await?;
+        let reply = self.call(limit, || async { self.client.cluster().member_list().await }).await?;
         let (cluster, member, term) =
             reply.header().map(|h| (h.cluster_id(), h.member_id(), h.raft_term())).unwrap_or_default();
         let members = reply.members().iter().map(|m| ListedMember {
@@ -189,7 +199,10 @@ impl Connection {
         let started = Instant::now();
         loop {
             let left = limit.saturating_sub(started.elapsed());
-            match self.call(left, self.client.kv().get("health", Some(options.clone()))).await {
+            match self
+                .call(left, || async { self.client.kv().get("health", Some(options.clone())).await })
+                .await
+            {
                 Ok(_) | Err(EtcdError::PermissionDenied) => return Ok(started.elapsed()),
                 // An election is running. The read can be repeated.
                 Err(EtcdError::Rpc { message, .. })
@@ -207,7 +220,9 @@ impl Connection {
     /// Fails with [`EtcdError::WrongMember`] behind a proxy that sends each call to another member.
     pub(crate) async fn status_after_read(&self, limit: Duration) -> Result<MemberStatus, EtcdError> {
         let options = marked_read().with_keys_only();
-        let read = self.call(limit, self.client.kv().get("health", Some(options))).await?;
+        let read = self
+            .call(limit, || async { self.client.kv().get("health", Some(options.clone())).await })
+            .await?;
         let status = self.status(limit).await?;
         if read.header().is_none_or(|h| h.member_id() != status.member_id.0) {
             return Err(EtcdError::WrongMember { found: status.member_id, cluster: status.cluster_id });
@@ -218,7 +233,8 @@ impl Connection {
     /// Returns the number of keys at a revision, by a linearizable count.
     pub(crate) async fn count_keys(&self, at: Revision, limit: Duration) -> Result<u64, EtcdError> {
         let options = marked_read().with_all_keys().with_count_only().with_revision(at.0);
-        let reply = self.call(limit, self.client.kv().get([0_u8], Some(options))).await?;
+        let reply =
+            self.call(limit, || async { self.client.kv().get([0_u8], Some(options.clone())).await }).await?;
         Ok(u64::try_from(reply.count()).unwrap_or_default())
     }
 
@@ -232,7 +248,11 @@ impl Connection {
     ) -> Result<Option<KeyRecord>, EtcdError> {
         if let Some(known) = known {
             let options = marked_read().with_keys_only().with_serializable();
-            let reply = self.call(limit, self.client.kv().get(known.key.as_slice(), Some(options))).await?;
+            let reply = self
+                .call(limit, || async {
+                    self.client.kv().get(known.key.as_slice(), Some(options.clone())).await
+                })
+                .await?;
             let is_same = reply.header().is_some_and(|h| ClusterId(h.cluster_id()) == known.cluster)
                 && reply.kvs().first().is_some_and(|kv| kv.mod_revision() == known.revision.0);
             if is_same {
@@ -255,13 +275,16 @@ impl Connection {
             .with_keys_only()
             .with_limit(RECORDS_PAGE.into())
             .with_serializable();
-        let keys = self.call(limit, self.client.kv().get(prefix, Some(first))).await?;
+        let keys =
+            self.call(limit, || async { self.client.kv().get(prefix, Some(first.clone())).await }).await?;
         let cluster = keys.header().map_or(ClusterId(0), |h| ClusterId(h.cluster_id()));
         let mut oldest_first: Vec<_> = keys.kvs().iter().filter(|kv| kv.lease() == 0).collect();
         oldest_first.sort_by_key(|kv| kv.mod_revision());
         for key in oldest_first {
             let options = marked_read().with_serializable();
-            let found = self.call(limit, self.client.kv().get(key.key(), Some(options))).await?;
+            let found = self
+                .call(limit, || async { self.client.kv().get(key.key(), Some(options.clone())).await })
+                .await?;
             // From 3.7 on, only a read with the value returns the lease.
             if let Some(kv) = found.kvs().first().filter(|kv| kv.lease() == 0) {
                 return Ok(Some(KeyRecord {
@@ -277,8 +300,10 @@ impl Connection {
 
     /// Reads from this member's own copy (serializable), so it works without a quorum.
     pub(crate) async fn get_key(&self, key: &[u8], limit: Duration) -> Result<Option<StoredKey>, EtcdError> {
-        let mut client = self.client.kv().max_decoding_message_size(MAX_VALUE_RESPONSE);
-        let reply = self.call(limit, client.get(key, Some(marked_read().with_serializable()))).await?;
+        let kv = self.client.kv().max_decoding_message_size(MAX_VALUE_RESPONSE);
+        let reply = self
+            .call(limit, || async { kv.clone().get(key, Some(marked_read().with_serializable())).await })
+            .await?;
         Ok(reply.kvs().first().map(|kv| StoredKey {
             key: kv.key().to_vec(),
             value: kv.value().to_vec(),
@@ -297,18 +322,18 @@ impl Connection {
 
     /// Calls `Auth.UserList`, which needs a quorum and the role root.
     pub(crate) async fn users(&self, limit: Duration) -> Result<Vec<UntrustedText>, EtcdError> {
-        let reply = self.call(limit, self.client.auth().user_list()).await?;
+        let reply = self.call(limit, || async { self.client.auth().user_list().await }).await?;
         Ok(reply.users().iter().map(UntrustedText::new).collect())
     }
 
     /// Calls `Auth.UserGet` and `Auth.RoleGet`. They need a quorum, and for another user the role root.
     pub(crate) async fn user_roles(&self, user: &str, limit: Duration) -> Result<Vec<UserRole>, EtcdError> {
         let mut roles = Vec::new();
-        for name in self.call(limit, self.client.auth().user_get(user)).await?.roles() {
+        for name in self.call(limit, || async { self.client.auth().user_get(user).await }).await?.roles() {
             let mut role = UserRole { name: UntrustedText::new(name), permissions: Vec::new() };
             // A user can have the role root although no such role was added.
             if name != "root" {
-                let reply = self.call(limit, self.client.auth().role_get(name)).await?;
+                let reply = self.call(limit, || async { self.client.auth().role_get(name).await }).await?;
                 role.permissions.extend(reply.permissions().iter().map(|permission| KeyPermission {
                     can_read: permission.get_type() != PermissionType::Write as i32,
                     can_write: permission.get_type() != PermissionType::Read as i32,
@@ -324,7 +349,8 @@ impl Connection {
     /// Calls `Maintenance.HashKV` up to `revision`, where 0 means the newest.
     /// The member reads all of its keys.
     pub async fn hash_kv(&self, revision: Revision, limit: Duration) -> Result<KvHash, EtcdError> {
-        let reply = self.call(limit, self.client.maintenance().hash_kv(revision.0)).await?;
+        let reply =
+            self.call(limit, || async { self.client.maintenance().hash_kv(revision.0).await }).await?;
         let header = reply.header();
         Ok(KvHash {
             member: header.map_or(MemberId(0), |h| MemberId(h.member_id())),
@@ -357,18 +383,47 @@ impl Connection {
         self.client.unlock(permit, self.cluster)
     }
 
-    pub(super) async fn call<T>(
-        &self,
-        limit: Duration,
-        call: impl Future<Output = Result<T, etcd_client::Error>>,
-    ) -> Result<T, EtcdError> {
+    /// Sends a call. If etcd refuses its token, this logs in again and repeats it, all within `limit`.
+    /// A call that opens a stream must also wait for the first message, which can be the refusal.
+    pub(super) async fn call<T, F>(&self, limit: Duration, call: impl Fn() -> F) -> Result<T, EtcdError>
+    where
+        F: Future<Output = Result<T, etcd_client::Error>>,
+    {
         let started_at = Instant::now();
         self.renewal.renew_if_due(&self.client, limit).await;
-        match timeout(limit.saturating_sub(started_at.elapsed()), call).await {
+        match timeout(limit.saturating_sub(started_at.elapsed()), self.repeat_after_login(call)).await {
             Ok(Ok(reply)) => Ok(reply),
             Ok(Err(error)) => Err(convert_error(error, &self.last_error)),
             Err(_) => Err(EtcdError::Timeout { after: limit }),
         }
+    }
+
+    async fn repeat_after_login<T, F>(&self, call: impl Fn() -> F) -> Result<T, etcd_client::Error>
+    where
+        F: Future<Output = Result<T, etcd_client::Error>>,
+    {
+        let mut logins = 0;
+        loop {
+            let sent_at = Instant::now();
+            match Box::pin(call()).await {
+                Err(error) if logins < MAX_LOGINS && self.needs_login(&error) => logins += 1,
+                result => return result,
+            }
+            Box::pin(self.renewal.replace_refused(&self.client, sent_at)).await?;
+        }
+    }
+
+    /// Returns whether etcd has refused a call without any effect, and can accept it after a login.
+    /// These are the errors of `shouldRefreshToken` in etcd's own client. Their codes depend on the call.
+    pub(super) fn needs_login(&self, error: &etcd_client::Error) -> bool {
+        let etcd_client::Error::GRpcStatus(status) = error else { return false };
+        let message = status.message();
+        // A call with only a certificate gets this error if a user or a role changes while it runs.
+        if is_old_auth_revision(message) {
+            return true;
+        }
+        self.has_password
+            && (message.contains("invalid auth token") || message.contains("user name is empty"))
     }
 
     /// Like [`Self::call`], for a message of an open stream. That needs no token.

@@ -285,8 +285,11 @@ impl EtcdError {
             (code, m) if code == Code::PermissionDenied || m.contains("permission denied") => {
                 Self::PermissionDenied
             }
-            (Code::Unauthenticated, m) => {
+            (code, m) if code == Code::Unauthenticated || m.contains("invalid auth token") => {
                 Self::auth(format!("the server rejects the token or certificate: {}", printable(m)))
+            }
+            (_, m) if is_old_auth_revision(m) => {
+                Self::auth("users or roles have changed after each of several logins: try again")
             }
             (_, m) if m.contains("no leader") => Self::NoLeader,
             (_, m) if m.contains("not supported for learner") => Self::Learner,
@@ -303,6 +306,11 @@ impl EtcdError {
             (code, m) => Self::Rpc { code, message: m.to_owned() },
         }
     }
+}
+
+/// Returns whether users or roles have changed since the login. Some calls return the internal text.
+pub(super) fn is_old_auth_revision(message: &str) -> bool {
+    message.contains("revision of auth store is old") || message.contains("revision in header is old")
 }
 
 #[cfg(test)]

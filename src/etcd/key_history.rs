@@ -108,16 +108,26 @@ struct PastReader<'a> {
 
 impl PastReader<'_> {
     async fn read(&self, revision: i64) -> Result<Option<KeyValue>, EtcdError> {
-        let mut kv = self.connection.client.kv().max_decoding_message_size(MAX_MESSAGE);
+        let kv = self.connection.client.kv().max_decoding_message_size(MAX_MESSAGE);
         let options = marked_read().with_serializable().with_revision(revision);
-        Ok(self.connection.call(self.limit, kv.get(self.key, Some(options))).await?.take_kvs().pop())
+        Ok(self
+            .connection
+            .call(self.limit, || async { kv.clone().get(self.key, Some(options.clone())).await })
+            .await?
+            .take_kvs()
+            .pop())
     }
 
     /// The member answers from its index in memory.
     async fn has_key_at(&self, revision: i64) -> Result<bool, EtcdError> {
-        let mut kv = self.connection.client.kv();
+        let kv = self.connection.client.kv();
         let options = marked_read().with_serializable().with_count_only().with_revision(revision);
-        Ok(self.connection.call(self.limit, kv.get(self.key, Some(options))).await?.count() > 0)
+        Ok(self
+            .connection
+            .call(self.limit, || async { kv.clone().get(self.key, Some(options.clone())).await })
+            .await?
+            .count()
+            > 0)
     }
 
     /// Finds the oldest revision that can be read. Only `/metrics` reports it, which may be out of reach.

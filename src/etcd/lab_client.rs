@@ -27,7 +27,8 @@ pub(crate) enum Consistency {
 impl Connection {
     /// Returns the new revision.
     pub(crate) async fn put(&self, permit: &Permit, key: &str, value: &[u8]) -> Result<Revision, EtcdError> {
-        let reply = self.call(LIMIT, self.unlock(permit)?.kv_client().put(key, value, None)).await?;
+        let client = self.unlock(permit)?;
+        let reply = self.call(LIMIT, || async { client.kv_client().put(key, value, None).await }).await?;
         Ok(Revision(reply.header().map_or(0, ResponseHeader::revision)))
     }
 
@@ -38,7 +39,8 @@ impl Connection {
         key: &str,
         value: &str,
     ) -> Result<(), EtcdError> {
-        self.call(Duration::from_secs(30), self.unlock(permit)?.kv_client().put(key, value, None))
+        let client = self.unlock(permit)?;
+        self.call(Duration::from_secs(30), || async { client.kv_client().put(key, value, None).await })
             .await
             .map(drop)
     }
@@ -51,9 +53,13 @@ impl Connection {
         value: &str,
         mod_revision: Revision,
     ) -> Result<bool, EtcdError> {
+        let client = self.unlock(permit)?;
         let is_unchanged = Compare::mod_revision(key, CompareOp::Equal, mod_revision.0);
         let txn = Txn::new().when([is_unchanged]).and_then([TxnOp::put(key, value, None)]);
-        Ok(self.call(Duration::from_secs(30), self.unlock(permit)?.kv_client().txn(txn)).await?.succeeded())
+        Ok(self
+            .call(Duration::from_secs(30), || async { client.kv_client().txn(txn.clone()).await })
+            .await?
+            .succeeded())
     }
 
     /// Returns the value and the revision of its put, or `None` if the key does not exist.
@@ -67,18 +73,28 @@ impl Connection {
         } else {
             None
         };
-        Ok(self.call(LIMIT, self.client.kv().get(key, options)).await?.kvs().first().map(text_and_revision))
+        Ok(self
+            .call(LIMIT, || async { self.client.kv().get(key, options.clone()).await })
+            .await?
+            .kvs()
+            .first()
+            .map(text_and_revision))
     }
 
     /// Returns the new revision.
     pub(crate) async fn delete(&self, permit: &Permit, key: &str) -> Result<Revision, EtcdError> {
-        let reply = self.call(LIMIT, self.unlock(permit)?.kv_client().delete(key, None)).await?;
+        let client = self.unlock(permit)?;
+        let reply = self.call(LIMIT, || async { client.kv_client().delete(key, None).await }).await?;
         Ok(Revision(reply.header().map_or(0, ResponseHeader::revision)))
     }
 
     /// Reads all keys with this prefix and their values in one call, only to cause load.
     pub(crate) async fn read_and_discard(&self, prefix: &str) -> Result<(), EtcdError> {
-        self.call(LIMIT, self.client.kv().get(prefix, Some(GetOptions::new().with_prefix()))).await.map(drop)
+        self.call(LIMIT, || async {
+            self.client.kv().get(prefix, Some(GetOptions::new().with_prefix())).await
+        })
+        .await
+        .map(drop)
     }
 }
 
@@ -113,9 +129,11 @@ impl LabWatch {
         revision: i64,
     ) -> Result<Self, EtcdError> {
         let connection = dialer.connect(endpoint).await?;
-        let mut client = connection.client.watch();
+        let client = connection.client.watch();
         let options = WatchOptions::new().with_prefix().with_start_revision(revision);
-        let stream = connection.call(LIMIT, client.watch(prefix, Some(options))).await?;
+        let stream = connection
+            .call(LIMIT, || async { client.clone().watch(prefix, Some(options.clone())).await })
+            .await?;
         Ok(Self { _client: client, stream })
     }
 

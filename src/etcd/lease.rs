@@ -22,7 +22,7 @@ use crate::model::text::shortened;
 /// `ops::lock::value` writes and reads its value.
 pub const KEY: &str = crate::host::log::own_calls::LOCK_KEY;
 
-/// An operation runs without a lock that cannot be written within this time.
+/// Time limit for each call about the lock.
 pub const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longer than etcd's own timeout of 7 s, whose error says more.
 const PUT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -59,9 +59,10 @@ pub enum LockResult {
 impl Connection {
     /// Calls `Lease.LeaseGrant`. `ttl` is rounded down to whole seconds.
     pub(crate) async fn grant_lease(&self, permit: &Permit, ttl: Duration) -> Result<LeaseId, EtcdError> {
+        let client = self.unlock(permit)?;
         let seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
         let granted =
-            self.call(LOCK_TIMEOUT, self.unlock(permit)?.lease_client().grant(seconds, None)).await?;
+            self.call(LOCK_TIMEOUT, || async { client.lease_client().grant(seconds, None).await }).await?;
         Ok(LeaseId(granted.id()))
     }
 
@@ -73,10 +74,13 @@ impl Connection {
         value: &[u8],
         lease: LeaseId,
     ) -> Result<(), EtcdError> {
+        let client = self.unlock(permit)?;
         let options = PutOptions::new().with_lease(lease.0);
-        self.call(PUT_TIMEOUT, self.unlock(permit)?.kv_client().put(key, value, Some(options)))
-            .await
-            .map(drop)
+        self.call(PUT_TIMEOUT, || async {
+            client.kv_client().put(key.clone(), value, Some(options.clone())).await
+        })
+        .await
+        .map(drop)
     }
 
     /// Puts the key with a new lease, if the key does not exist or if `may_replace` accepts its value.
@@ -88,6 +92,7 @@ impl Connection {
         ttl: Duration,
         may_replace: impl Fn(&str) -> bool,
     ) -> Result<LockResult, EtcdError> {
+        let client = self.unlock(permit)?;
         let lease = self.grant_lease(permit, ttl).await?;
         let mut condition = Compare::create_revision(KEY, CompareOp::Equal, 0);
         loop {
@@ -95,7 +100,8 @@ impl Connection {
                 .when([condition])
                 .and_then([TxnOp::put(KEY, value, Some(PutOptions::new().with_lease(lease.0)))])
                 .or_else([TxnOp::get(KEY, None)]);
-            let reply = match self.call(LOCK_TIMEOUT, self.unlock(permit)?.kv_client().txn(put)).await {
+            let send = || async { client.kv_client().txn(put.clone()).await };
+            let reply = match self.call(LOCK_TIMEOUT, send).await {
                 Ok(reply) if reply.succeeded() => {
                     let revision = reply.header().map_or(0, etcd_client::ResponseHeader::revision);
                     return Ok(LockResult::Ours(lease, Revision(revision)));
@@ -133,14 +139,15 @@ impl Connection {
         lease: LeaseId,
         value: &str,
     ) -> Result<(), EtcdError> {
+        let client = self.unlock(permit)?;
         let put = TxnOp::put(KEY, value, Some(PutOptions::new().with_lease(lease.0)));
         let txn = Txn::new().when([Compare::lease(KEY, CompareOp::Equal, lease.0)]).and_then([put]);
-        self.call(LOCK_TIMEOUT, self.unlock(permit)?.kv_client().txn(txn)).await.map(drop)
+        self.call(LOCK_TIMEOUT, || async { client.kv_client().txn(txn.clone()).await }).await.map(drop)
     }
 
     /// Returns the value of [`KEY`], if it exists. The read needs a quorum.
     pub async fn lock_value(&self, limit: Duration) -> Result<Option<String>, EtcdError> {
-        let reply = self.call(limit, self.client.kv().get(KEY, None)).await?;
+        let reply = self.call(limit, || async { self.client.kv().get(KEY, None).await }).await?;
         Ok(reply.kvs().first().map(|kv| String::from_utf8_lossy(kv.value()).into_owned()))
     }
 
@@ -148,7 +155,8 @@ impl Connection {
     /// It is also true if etcd has compacted that revision.
     pub async fn had_lock(&self, value: &str, revision: Revision) -> Result<bool, EtcdError> {
         let then = GetOptions::new().with_revision(revision.0);
-        match self.call(LOCK_TIMEOUT, self.client.kv().get(KEY, Some(then))).await {
+        let read = || async { self.client.kv().get(KEY, Some(then.clone())).await };
+        match self.call(LOCK_TIMEOUT, read).await {
             Ok(reply) => Ok(reply.kvs().first().is_some_and(|kv| kv.value() == value.as_bytes())),
             Err(error) if error.is_compacted() => Ok(true),
             Err(error) if error.is_future_revision() => Ok(false),
@@ -164,7 +172,7 @@ impl Connection {
 
     /// Returns the time until the lock expires, or `None` if the cluster is not locked.
     pub(crate) async fn lock_seconds_left(&self) -> Result<Option<i64>, EtcdError> {
-        let seconds_left = async {
+        let seconds_left = || async {
             let reply = self.client.kv().get(KEY, None).await?;
             let Some(lease) = reply.kvs().first().map(etcd_client::KeyValue::lease) else { return Ok(None) };
             self.client.leases().time_to_live(lease, None).await.map(|reply| Some(reply.ttl()))
@@ -175,7 +183,7 @@ impl Connection {
     /// Returns whether the lease still existed.
     pub(crate) async fn renew_lock(&self, permit: &Permit, lease: LeaseId) -> Result<bool, EtcdError> {
         let client = self.unlock(permit)?;
-        let renewed = async {
+        let renewed = || async {
             // This call already waits for the first response.
             match client.lease_client().keep_alive(lease.0).await {
                 Ok(_) => Ok(true),
@@ -188,7 +196,8 @@ impl Connection {
 
     /// Deletes the keys of the lease. A lease that is gone already is no error.
     pub(crate) async fn revoke_lease(&self, permit: &Permit, lease: LeaseId) -> Result<(), EtcdError> {
-        match self.call(LOCK_TIMEOUT, self.unlock(permit)?.lease_client().revoke(lease.0)).await {
+        let client = self.unlock(permit)?;
+        match self.call(LOCK_TIMEOUT, || async { client.lease_client().revoke(lease.0).await }).await {
             Ok(_) | Err(EtcdError::Rpc { code: tonic::Code::NotFound, .. }) => Ok(()),
             Err(error) => Err(error),
         }
@@ -197,7 +206,7 @@ impl Connection {
     /// The member must be the leader: no other member counts down, so only the leader knows which leases
     /// expire first. `limit` applies to each call.
     pub(crate) async fn lease_list(&self, limit: Duration) -> Result<LeaseList, EtcdError> {
-        let all = self.call(limit, self.client.leases().leases()).await?;
+        let all = self.call(limit, || async { self.client.leases().leases().await }).await?;
         let at = Timestamp::now();
         let first = all.leases().iter().take(MAX_LEASES).map(|lease| self.lease_view(lease.id(), limit));
         let first = try_join_all(first).await?.into_iter().flatten().collect();
@@ -211,12 +220,14 @@ impl Connection {
         except: Option<LeaseId>,
         limit: Duration,
     ) -> Result<Option<Duration>, EtcdError> {
-        let all = self.call(limit, self.client.leases().leases()).await?;
+        let all = self.call(limit, || async { self.client.leases().leases().await }).await?;
         let ids =
             all.leases().iter().map(etcd_client::LeaseStatus::id).filter(|id| Some(LeaseId(*id)) != except);
         let calls: Vec<_> = ids
             .take(MAX_SEARCHED_LEASES)
-            .map(|id| async move { self.call(limit, self.client.leases().time_to_live(id, None)).await })
+            .map(|id| async move {
+                self.call(limit, || async { self.client.leases().time_to_live(id, None).await }).await
+            })
             .collect();
         let replies = try_join_all(calls).await?;
         // A lease that has expired since has the time 0.
@@ -226,12 +237,11 @@ impl Connection {
 
     /// Returns `None` if the lease does not exist any more.
     async fn lease_view(&self, lease: i64, limit: Duration) -> Result<Option<LeaseView>, EtcdError> {
-        let mut leases = self.client.leases();
-        let with_keys = Some(LeaseTimeToLiveOptions::new().with_keys());
-        let (reply, has_keys) = match self.call(limit, leases.time_to_live(lease, with_keys)).await {
-            Err(error) if error.is_too_large() => {
-                (self.call(limit, leases.time_to_live(lease, None)).await?, false)
-            }
+        let options = Some(LeaseTimeToLiveOptions::new().with_keys());
+        let with_keys = || async { self.client.leases().time_to_live(lease, options.clone()).await };
+        let without_keys = || async { self.client.leases().time_to_live(lease, None).await };
+        let (reply, has_keys) = match self.call(limit, with_keys).await {
+            Err(error) if error.is_too_large() => (self.call(limit, without_keys).await?, false),
             reply => (reply?, true),
         };
         let Some(ttl) = u64::try_from(reply.granted_ttl()).ok().filter(|ttl| *ttl > 0) else {

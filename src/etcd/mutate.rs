@@ -60,10 +60,10 @@ fn has_test_value(response: &TxnOpResponse) -> bool {
 }
 
 impl Connection {
-    async fn change<T>(
-        &self,
-        call: impl Future<Output = Result<T, etcd_client::Error>>,
-    ) -> Result<(), EtcdError> {
+    async fn change<T, F>(&self, call: impl Fn() -> F) -> Result<(), EtcdError>
+    where
+        F: Future<Output = Result<T, etcd_client::Error>>,
+    {
         self.call(CALL_TIMEOUT, call).await.map(drop)
     }
 
@@ -76,19 +76,24 @@ impl Connection {
         revision: Revision,
         limit: Duration,
     ) -> Result<(), EtcdError> {
+        let client = self.unlock(permit)?;
         let options = CompactionOptions::new().with_physical();
-        self.call(limit, self.unlock(permit)?.kv_client().compact(revision.0, Some(options))).await.map(drop)
+        self.call(limit, || async { client.kv_client().compact(revision.0, Some(options.clone())).await })
+            .await
+            .map(drop)
     }
 
     /// Calls `Maintenance.Defragment`. The member answers no other call until it is done.
     /// After [`EtcdError::Timeout`] and [`EtcdError::ConnectionLost`] the member goes on.
     pub async fn defragment(&self, permit: &Permit, limit: Duration) -> Result<(), EtcdError> {
-        self.call(limit, self.unlock(permit)?.maintenance_client().defragment()).await.map(drop)
+        let client = self.unlock(permit)?;
+        self.call(limit, || async { client.maintenance_client().defragment().await }).await.map(drop)
     }
 
     /// Calls `Maintenance.MoveLeader`. This member must be the leader. etcd has no timeout of its own for it.
     pub async fn move_leader(&self, permit: &Permit, to: MemberId) -> Result<(), EtcdError> {
-        self.change(self.unlock(permit)?.maintenance_client().move_leader(to.0)).await
+        let client = self.unlock(permit)?;
+        self.change(|| async { client.maintenance_client().move_leader(to.0).await }).await
     }
 
     /// Calls `Cluster.MemberAdd`. A voter counts for the quorum before it has started. A learner does not, so
@@ -99,13 +104,15 @@ impl Connection {
         peer_urls: &[String],
         is_learner: bool,
     ) -> Result<(), EtcdError> {
+        let client = self.unlock(permit)?;
         let options = is_learner.then(|| MemberAddOptions::new().with_is_learner());
-        self.change(self.unlock(permit)?.cluster_client().member_add(peer_urls, options)).await
+        self.change(|| async { client.cluster_client().member_add(peer_urls, options.clone()).await }).await
     }
 
     /// Calls `Cluster.MemberPromote`. A follower forwards it to the leader.
     pub(crate) async fn promote_learner(&self, permit: &Permit, id: MemberId) -> Result<(), EtcdError> {
-        self.change(self.unlock(permit)?.cluster_client().member_promote(id.0)).await
+        let client = self.unlock(permit)?;
+        self.change(|| async { client.cluster_client().member_promote(id.0).await }).await
     }
 
     /// Calls `Cluster.MemberUpdate`. etcd does not check whether the quorum survives it.
@@ -115,12 +122,14 @@ impl Connection {
         id: MemberId,
         peer_urls: &[String],
     ) -> Result<(), EtcdError> {
-        self.change(self.unlock(permit)?.cluster_client().member_update(id.0, peer_urls)).await
+        let client = self.unlock(permit)?;
+        self.change(|| async { client.cluster_client().member_update(id.0, peer_urls).await }).await
     }
 
     /// Calls `Cluster.MemberRemove`. etcd never accepts this id again.
     pub(crate) async fn remove_member(&self, permit: &Permit, id: MemberId) -> Result<(), EtcdError> {
-        self.change(self.unlock(permit)?.cluster_client().member_remove(id.0)).await
+        let client = self.unlock(permit)?;
+        self.change(|| async { client.cluster_client().member_remove(id.0).await }).await
     }
 
     /// Calls `Maintenance.Alarm DEACTIVATE` for one alarm of one member. It needs a quorum.
@@ -131,23 +140,27 @@ impl Connection {
         kind: AlarmKind,
         limit: Duration,
     ) -> Result<(), EtcdError> {
+        let client = self.unlock(permit)?;
         let (kind, options) = alarm_arguments(of, kind);
-        let mut maintenance = self.unlock(permit)?.maintenance_client();
-        let call = maintenance.alarm(AlarmAction::Deactivate, kind, Some(options));
-        self.call(limit, call).await.map(drop)
+        self.call(limit, || async {
+            client.maintenance_client().alarm(AlarmAction::Deactivate, kind, Some(options.clone())).await
+        })
+        .await
+        .map(drop)
     }
 
     /// Puts a test key and deletes it, which proves that writes work.
     /// The value marks the key as ours, so a repeated test may replace a key that an earlier one left behind.
     /// A key with another value stays unchanged, and the error is `AlreadyExists`.
     pub(crate) async fn test_write(&self, permit: &Permit, key: &str) -> Result<(), EtcdError> {
+        let client = self.unlock(permit)?;
         let absent = Compare::create_revision(key, CompareOp::Equal, 0);
         let has_our_value = Compare::value(key, CompareOp::Equal, TEST_VALUE);
         let put = Txn::new()
             .when([absent])
             .and_then([TxnOp::put(key, TEST_VALUE, None)])
             .or_else([TxnOp::get(key, None)]);
-        let reply = self.call(CALL_TIMEOUT, self.unlock(permit)?.kv_client().txn(put)).await;
+        let reply = self.call(CALL_TIMEOUT, || async { client.kv_client().txn(put.clone()).await }).await;
         let reply = reply.map_err(|error| match error {
             EtcdError::Rpc { code, .. } if error.is_no_space() => {
                 let message =
@@ -163,14 +176,16 @@ impl Connection {
             }
             // An earlier test left the key. That is not a proof, so the test runs again.
             let put = Txn::new().when([has_our_value.clone()]).and_then([TxnOp::put(key, TEST_VALUE, None)]);
-            self.change(self.unlock(permit)?.kv_client().txn(put)).await?;
+            self.change(|| async { client.kv_client().txn(put.clone()).await }).await?;
         }
         let delete = Txn::new().when([has_our_value]).and_then([TxnOp::delete(key, None)]);
-        self.change(self.unlock(permit)?.kv_client().txn(delete)).await.map_err(|error| match error {
-            EtcdError::Rpc { code, message } => {
-                EtcdError::Rpc { code, message: format!("{message}; the key {key} is left behind") }
+        self.change(|| async { client.kv_client().txn(delete.clone()).await }).await.map_err(|error| {
+            match error {
+                EtcdError::Rpc { code, message } => {
+                    EtcdError::Rpc { code, message: format!("{message}; the key {key} is left behind") }
+                }
+                other => other,
             }
-            other => other,
         })
     }
 
@@ -202,8 +217,10 @@ impl Connection {
     }
 
     async fn read_to_delete(&self, start: &[u8], options: GetOptions) -> Result<StoredKeys, EtcdError> {
-        let mut kv = self.client.kv().max_decoding_message_size(MAX_VALUE_RESPONSE);
-        let reply = self.call(DELETE_TIMEOUT, Box::pin(kv.get(start, Some(options)))).await?;
+        let kv = self.client.kv().max_decoding_message_size(MAX_VALUE_RESPONSE);
+        let reply = self
+            .call(DELETE_TIMEOUT, || async { kv.clone().get(start, Some(options.clone())).await })
+            .await?;
         let keys = reply.kvs().iter().map(|kv| ListedKey {
             name: kv.key().to_vec(),
             size: Bytes((kv.key().len() + kv.value().len()) as u64),
@@ -228,11 +245,12 @@ impl Connection {
         end: &[u8],
         since: Revision,
     ) -> Result<Option<u64>, EtcdError> {
+        let client = self.unlock(permit)?;
         let range = Some(DeleteOptions::new().with_range(end));
         let is_unchanged =
             Compare::mod_revision(start, CompareOp::Less, since.0.saturating_add(1)).with_range(end);
         let txn = Txn::new().when([is_unchanged]).and_then([TxnOp::delete(start, range)]);
-        let reply = self.call(DELETE_TIMEOUT, self.unlock(permit)?.kv_client().txn(txn)).await?;
+        let reply = self.call(DELETE_TIMEOUT, || async { client.kv_client().txn(txn.clone()).await }).await?;
         Ok(match reply.op_responses().pop() {
             Some(TxnOpResponse::Delete(reply)) => Some(u64::try_from(reply.deleted()).unwrap_or_default()),
             _ => None,
@@ -241,13 +259,19 @@ impl Connection {
 
     /// Calls `Maintenance.Snapshot`. It changes nothing, so it needs no permit.
     pub async fn snapshot(&self, limit: Duration) -> Result<SnapshotStream, EtcdError> {
-        let stream = self.call(limit, self.client.maintenance().snapshot()).await?;
-        Ok(SnapshotStream { stream, from: self.clone() })
+        let open = || async {
+            let mut stream = self.client.maintenance().snapshot().await?;
+            // With TLS, a refusal arrives in place of the first message.
+            let first = stream.message().await?;
+            Ok(SnapshotStream { first, stream, from: self.clone() })
+        };
+        self.call(limit, open).await
     }
 }
 
 #[derive(Debug)]
 pub struct SnapshotStream {
+    first: Option<SnapshotResponse>,
     stream: etcd_client::SnapshotStreaming,
     from: Connection,
 }
@@ -255,6 +279,9 @@ pub struct SnapshotStream {
 impl SnapshotStream {
     /// Returns `None` after the last message.
     pub async fn next(&mut self, limit: Duration) -> Result<Option<SnapshotResponse>, EtcdError> {
-        self.from.call(limit, self.stream.message()).await
+        if let Some(first) = self.first.take() {
+            return Ok(Some(first));
+        }
+        self.from.call_on_stream(limit, self.stream.message()).await
     }
 }

@@ -3,7 +3,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use etcd_client::{EventType, GetOptions, WatchOptions, WatchResponse, WatchStream};
+use etcd_client::{Error, EventType, GetOptions, WatchOptions, WatchResponse, WatchStream};
+use tonic::Status;
 
 use super::connection::{Connection, MIN_WINDOW, marked_read};
 use super::error::EtcdError;
@@ -42,8 +43,9 @@ impl Connection {
             0 => options.with_count_only(),
             _ => options.with_keys_only().with_limit(max_keys.into()),
         };
-        let mut kv = self.client.kv().max_decoding_message_size(MAX_MESSAGE);
-        let reply = self.call(limit, kv.get(range.start, Some(options))).await?;
+        let kv = self.client.kv().max_decoding_message_size(MAX_MESSAGE);
+        let reply =
+            self.call(limit, || async { kv.clone().get(&*range.start, Some(options.clone())).await }).await?;
         let first_keys = reply.kvs().iter().map(|kv| kv.key().to_vec()).collect();
         Ok(KeyPage { count: u64::try_from(reply.count()).unwrap_or_default(), first_keys })
     }
@@ -57,8 +59,9 @@ impl Connection {
         limit: Duration,
     ) -> Result<Vec<Bytes>, EtcdError> {
         let options = GetOptions::new().with_range(range.end).with_serializable().with_limit(max_keys.into());
-        let mut kv = self.client.kv().max_decoding_message_size(MAX_MESSAGE);
-        let reply = self.call(limit, kv.get(range.start, Some(options))).await?;
+        let kv = self.client.kv().max_decoding_message_size(MAX_MESSAGE);
+        let reply =
+            self.call(limit, || async { kv.clone().get(&*range.start, Some(options.clone())).await }).await?;
         Ok(reply.kvs().iter().map(|kv| Bytes((kv.key().len() + kv.value().len()) as u64)).collect())
     }
 
@@ -73,14 +76,33 @@ impl Connection {
     ) -> Result<(WriteStream, Revision), EtcdError> {
         // Without fragments, the delete of a large prefix is one message with all its keys.
         let options = WatchOptions::new().with_prefix().with_fragment();
+        let (stream, created) = self.call(limit, || self.create_watch(prefix, &options)).await?;
+        let stream = WriteStream { stream, id: created.watch_id(), from: Box::new(self.clone()) };
+        Ok((stream, Revision(created.header().map_or(0, etcd_client::ResponseHeader::revision))))
+    }
+
+    /// etcd refuses a watch in its first message. This returns the refusal as a status, like any other call.
+    async fn create_watch(
+        &self,
+        prefix: &[u8],
+        options: &WatchOptions,
+    ) -> Result<(WatchStream, WatchResponse), Error> {
         let mut client = self.client.watch().max_decoding_message_size(MAX_MESSAGE);
         let sent_at = jiff::Timestamp::now();
-        let stream = self.call(limit, client.watch(prefix, Some(options))).await?;
-        let mut stream = WriteStream { stream, id: 0, from: Box::new(self.clone()) };
-        // etcd refuses the token of a watch in a message, not with a status.
-        let WriteBatch(created) = stream.next(limit).await.inspect_err(|_| record_refusal(sent_at))?;
-        stream.id = created.watch_id();
-        Ok((stream, Revision(created.header().map_or(0, etcd_client::ResponseHeader::revision))))
+        let mut stream = client.watch(prefix, Some(options.clone())).await?;
+        let Some(first) = stream.message().await? else {
+            return Err(Error::WatchError("the member ended the watch".into()));
+        };
+        if !first.canceled() {
+            return Ok((stream, first));
+        }
+        record_refusal(sent_at);
+        // Older releases say "permission denied" for an old token too. A read gets the real reason.
+        let read = marked_read().with_serializable().with_count_only();
+        match self.client.kv().get("health", Some(read)).await {
+            Err(error) if self.needs_login(&error) => Err(error),
+            _ => Err(Status::unknown(first.cancel_reason()).into()),
+        }
     }
 
     /// Returns the value that an update has replaced, unless a compaction has removed it.
@@ -90,8 +112,8 @@ impl Connection {
         limit: Duration,
     ) -> Result<Option<Vec<u8>>, EtcdError> {
         let options = marked_read().with_serializable().with_revision(write.revision.0.saturating_sub(1));
-        let mut kv = self.client.kv().max_decoding_message_size(MAX_MESSAGE);
-        match self.call(limit, kv.get(&*write.key, Some(options))).await {
+        let kv = self.client.kv().max_decoding_message_size(MAX_MESSAGE);
+        match self.call(limit, || async { kv.clone().get(&*write.key, Some(options.clone())).await }).await {
             Ok(reply) => Ok(reply.kvs().first().map(|kv| kv.value().to_vec())),
             Err(error) if error.is_compacted() => Ok(None),
             Err(error) => Err(error),
@@ -161,9 +183,6 @@ impl WriteStream {
     pub async fn next(&mut self, limit: Duration) -> Result<WriteBatch, EtcdError> {
         match self.from.call_on_stream(limit, self.stream.message()).await? {
             Some(reply) if !reply.canceled() => Ok(WriteBatch(reply)),
-            Some(reply) if reply.cancel_reason().contains("permission denied") => {
-                Err(EtcdError::PermissionDenied)
-            }
             _ => Err(EtcdError::ConnectionLost { reason: "the member ended the watch".into() }),
         }
     }

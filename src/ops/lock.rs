@@ -36,6 +36,9 @@ pub const TTL: Duration = Duration::from_secs(120);
 /// `EngineTimeouts::outcome_timeout`.
 pub(super) const STALL_TTL: Duration = Duration::from_secs(600 + 1_800);
 
+/// Taking the lock needs several calls, and each can be slow.
+const REQUIRED_LOCK_TIMEOUT: Duration = Duration::from_secs(20);
+
 /// A step does not wait longer for a write that only informs other processes.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -54,13 +57,19 @@ pub enum LockError {
     /// Another process holds the lock.
     #[error("{}", refuse_held_lock(.0, .1))]
     Held(LockValue, ConnectionFlags),
-    /// The cluster is read-only or has no quorum, or the user has no permission.
+    /// The operation can run without the lock, except as [`Self::Unknown`] says.
     #[error(
         "the cluster lock (key {KEY}) cannot be written: {}. Make sure that no other process changes this \
          cluster now",
         describe_write_error(.0)
     )]
     NotWritten(EtcdError),
+    /// The lock has failed for a reason that other processes need not have, so no member is defragmented.
+    #[error(
+        "the cluster lock (key {KEY}) cannot be taken, so another operation may be running: {0}. Run it again \
+         when the cluster accepts writes"
+    )]
+    Unknown(EtcdError),
     #[error(
         "this is another cluster with the same id: it never had the cluster lock of this operation. Check \
          the endpoints and tunnels"
@@ -72,9 +81,23 @@ impl LockError {
     pub(super) fn refusal(&self) -> Refusal {
         match self {
             Self::Held(value, flags) => refuse_held_lock(value, flags),
-            Self::NotWritten(_) | Self::OtherCluster => self.to_string().into(),
+            Self::NotWritten(_) | Self::Unknown(_) | Self::OtherCluster => self.to_string().into(),
         }
     }
+}
+
+/// What a step does if the lock cannot be written or read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LockNeed {
+    /// It runs anyway: a sick cluster can still be helped.
+    Optional,
+    /// It runs only if [`excuses_lock`]. Two defragmentations at once can cost the quorum.
+    Required,
+}
+
+/// Returns whether etcd itself denies the lock, so that waiting for it cannot help.
+fn excuses_lock(error: &EtcdError) -> bool {
+    error.is_no_space() || error.is_corrupt() || *error == EtcdError::PermissionDenied
 }
 
 fn describe_write_error(error: &EtcdError) -> String {
@@ -177,7 +200,7 @@ impl ClusterLock {
             revision: OnceLock::new(),
             unwritten_value: watch::Sender::new(None),
         });
-        let warning = match state.write_key(&mut *state.lease.lock().await, ttl).await {
+        let warning = match state.write_key(&mut *state.lease.lock().await, ttl, LOCK_TIMEOUT).await {
             Err(held @ LockError::Held(..)) => return Err(held),
             written => written.err(),
         };
@@ -203,13 +226,12 @@ impl ClusterLock {
     }
 
     /// Makes sure, right before a step, that no other process holds the lock.
-    /// A lock that cannot be written is no error.
-    pub async fn check(&self) -> Result<(), LockError> {
-        self.check_with_ttl(self.state.ttl).await
+    pub async fn check(&self, need: LockNeed) -> Result<(), LockError> {
+        self.check_with_ttl(need, self.state.ttl).await
     }
 
     /// Works like [`Self::check`], and gives the lock this time to live.
-    pub(super) async fn check_with_ttl(&self, ttl: Duration) -> Result<(), LockError> {
+    pub(super) async fn check_with_ttl(&self, need: LockNeed, ttl: Duration) -> Result<(), LockError> {
         let state = &self.state;
         let mut lease = state.lease.lock().await;
         if let Some(held) = &*lease
@@ -218,7 +240,11 @@ impl ClusterLock {
         {
             return Ok(());
         }
-        match state.write_key(&mut lease, ttl).await {
+        let limit = if need == LockNeed::Required { REQUIRED_LOCK_TIMEOUT } else { LOCK_TIMEOUT };
+        match state.write_key(&mut lease, ttl, limit).await {
+            Err(LockError::NotWritten(error)) if need == LockNeed::Required && !excuses_lock(&error) => {
+                Err(LockError::Unknown(error))
+            }
             Err(problem @ LockError::NotWritten(_)) => {
                 tracing::warn!("{problem}");
                 Ok(())
@@ -237,8 +263,8 @@ impl ClusterLock {
     }
 
     /// Makes sure that a connection leads to the cluster with our lock, because another cluster can have the
-    /// same id. If the member does not return the lock, the check passes: a sick cluster can still be helped.
-    pub async fn check_connection(&self, connection: &Connection) -> Result<(), EtcdError> {
+    /// same id. `need` decides if the member does not return the lock.
+    pub async fn check_connection(&self, connection: &Connection, need: LockNeed) -> Result<(), EtcdError> {
         // The lease stays locked until the response, so that the lock is not written again meanwhile.
         let lease = self.state.lease.lock().await;
         if lease.is_none() {
@@ -250,6 +276,7 @@ impl ClusterLock {
                     the lock was removed";
                 Err(EtcdError::Unreachable { reason: reason.into() }.not_sent())
             }
+            Err(error) if need == LockNeed::Required && !excuses_lock(&error) => Err(error.not_sent()),
             _ => Ok(()),
         }
     }
@@ -333,20 +360,28 @@ impl LockState {
                 {
                     Ok(LockAttempt::Held(value))
                 }
+                // An alarm does not excuse a lock that may be from before it.
+                Err(unread) if !excuses_lock(&unread) => Err(unread),
                 _ => Err(error),
             },
         }
     }
 
     /// Puts the key under a new lease.
-    async fn write_key(&self, lease: &mut Option<LockLease>, ttl: Duration) -> Result<(), LockError> {
+    async fn write_key(
+        &self,
+        lease: &mut Option<LockLease>,
+        ttl: Duration,
+        limit: Duration,
+    ) -> Result<(), LockError> {
         let renewed_at = time_since_boot();
         let call = Box::pin(async {
             let connection = self.connect().await?;
             let attempt = self.try_key(&connection, ttl).await?;
             Ok((connection, attempt))
         });
-        let (connection, attempt) = with_timeout(call).await.map_err(LockError::NotWritten)?;
+        let result = timeout(limit, call).await.unwrap_or(Err(EtcdError::Timeout { after: limit }));
+        let (connection, attempt) = result.map_err(LockError::NotWritten)?;
         match attempt {
             LockAttempt::OtherCluster => Err(LockError::OtherCluster),
             LockAttempt::Written(id, revision) => {
@@ -393,7 +428,7 @@ impl LockState {
         }
         if lease.is_none() {
             // If another process holds the lock now, `check` finds that out before the next step.
-            let _ = self.write_key(&mut lease, self.ttl).await;
+            let _ = self.write_key(&mut lease, self.ttl, LOCK_TIMEOUT).await;
         }
     }
 }

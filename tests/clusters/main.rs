@@ -12,6 +12,7 @@ mod cli;
 mod dashboard;
 mod diagnose;
 mod docs;
+mod etcd;
 mod host;
 mod keys;
 mod kubectl;

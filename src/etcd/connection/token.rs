@@ -1,4 +1,4 @@
-//! Renews the token of a connection before it expires.
+//! Renews the token of a connection before it expires, and after etcd has refused it.
 //! etcd logs each expired token as a warning, which does not show the client.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use etcd_client::{Channel, Client};
+use etcd_client::{Channel, Client, Error};
 use http::{HeaderMap, HeaderValue, Request};
 use http_body_util::BodyExt;
 use jiff::Timestamp;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tonic::body::Body;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, service_fn};
@@ -27,7 +27,11 @@ const MIN_REMAINING_TIME: Duration = Duration::from_millis(250);
 
 /// The token that a connection has sent last. etcd-client keeps it private, so it is read from the requests.
 #[derive(Clone, Default)]
-pub(super) struct TokenRenewal(Arc<Mutex<TokenState>>);
+pub(super) struct TokenRenewal {
+    state: Arc<Mutex<TokenState>>,
+    /// When a refused token was last replaced. It is locked during that login.
+    replaced_at: Arc<tokio::sync::Mutex<Option<Instant>>>,
+}
 
 #[derive(Default)]
 struct TokenState {
@@ -72,7 +76,7 @@ impl TokenRenewal {
     }
 
     /// Waits only if the old token is of no use, because a login needs a quorum.
-    /// If the login fails, etcd-client repeats it when the member refuses the token.
+    /// If the login fails, it is repeated when the member refuses the token.
     pub(super) async fn renew_if_due(&self, client: &ReadOnly<Client>, limit: Duration) {
         let now = Timestamp::now();
         let Some(lifetime) = self.state().lifetime.take_if(|lifetime| lifetime.renew_at <= now) else {
@@ -85,8 +89,23 @@ impl TokenRenewal {
         }
     }
 
+    /// Logs in again, unless that has happened since the refused call was sent.
+    /// So parallel calls share one login, which costs the member a password hash.
+    pub(super) async fn replace_refused(
+        &self,
+        client: &ReadOnly<Client>,
+        sent_at: Instant,
+    ) -> Result<(), Error> {
+        let mut replaced_at = self.replaced_at.lock().await;
+        if *replaced_at < Some(sent_at) {
+            client.refresh_token().await?;
+            *replaced_at = Some(Instant::now());
+        }
+        Ok(())
+    }
+
     fn state(&self) -> MutexGuard<'_, TokenState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -18,7 +18,7 @@ use crate::ops::call::CallContext;
 use crate::ops::dispatch;
 use crate::ops::event::{Progress, StopRequest};
 use crate::ops::lock::announcement::Announcement;
-use crate::ops::lock::{ClusterLock, LockError, STALL_TTL, reachable_voters};
+use crate::ops::lock::{ClusterLock, LockError, LockNeed, STALL_TTL, reachable_voters};
 use crate::ops::operations::defrag::leader::LateMoveObstacle;
 use crate::ops::operations::member::call::verify_member_list;
 use crate::ops::operations::member::checks::is_applied;
@@ -77,6 +77,10 @@ impl LiveCluster {
         self.defragments
             && view.voters().any(MemberView::is_hidden)
             && (view.has_no_space() || self.lock.as_ref().is_some_and(ClusterLock::was_written))
+    }
+
+    fn lock_need(&self, action: &StepAction) -> LockNeed {
+        if self.defragments && action.is_rolling() { LockNeed::Required } else { LockNeed::Optional }
     }
 
     /// A learner refuses `Authenticate`, so with a password the poller gets no `Status` from it. Its
@@ -258,7 +262,8 @@ impl ClusterApi for LiveCluster {
         let stops_renewal = action.defragmented_member().is_some_and(|id| {
             view.leader == Some(id) || reachable_voters(&view).iter().all(|m| m.id == Some(id))
         });
-        if stops_renewal { lock.check_with_ttl(STALL_TTL).await } else { lock.check().await }
+        let need = self.lock_need(action);
+        if stops_renewal { lock.check_with_ttl(need, STALL_TTL).await } else { lock.check(need).await }
     }
 
     async fn announce_step(&mut self, title: &Sentence, steps: &Announcement) {
@@ -284,7 +289,7 @@ impl ClusterApi for LiveCluster {
         if let Some(lock) = &self.lock
             && action.changes_cluster()
         {
-            lock.check_connection(&connection).await?;
+            lock.check_connection(&connection, self.lock_need(action)).await?;
         }
         if let Some(change) = action.member_change() {
             let view =

@@ -11,6 +11,7 @@ use crate::etcd::EtcdError;
 use crate::model::units::{age, thousands};
 use crate::model::{ClusterEvidence, ClusterView, Part, Sentence, sentence};
 use crate::ops::dispatch;
+use crate::ops::lock::LockError;
 use crate::ops::lock::announcement::AnnouncedState;
 use crate::ops::operations::defrag::checks::{find_full_disk, snapshot_of};
 use crate::ops::operations::defrag::leader::choose_late_target;
@@ -57,7 +58,7 @@ struct Preparation {
 enum Obstacle {
     /// Another client saves a snapshot of the member.
     Snapshot,
-    /// The member has become the leader, the connection has failed, or the last poll is too old.
+    /// The member has become the leader, the lock or the connection has failed, or the last poll is too old.
     Temporary,
     Final(WaitError),
 }
@@ -172,8 +173,17 @@ impl<C: ClusterApi> Engine<'_, C> {
     }
 
     /// Makes sure that this process holds the cluster lock, and names the step in it.
-    async fn claim_step(&mut self, step: &Step, preparation: &Preparation) -> Result<(), WaitError> {
-        self.cluster.check_lock(&step.action).await?;
+    async fn claim_step(&mut self, step: &Step, preparation: &Preparation) -> Result<(), Obstacle> {
+        if let Err(error) = self.cluster.check_lock(&step.action).await {
+            let time_left = preparation.deadline.saturating_sub(self.cluster.clock());
+            if let LockError::Unknown(cause) = &error
+                && time_left > self.timeouts.condition_timeout
+            {
+                self.report_waiting(sentence!("the cluster lock cannot be taken: {cause}"));
+                return Err(Obstacle::Temporary);
+            }
+            return Err(WaitError::from(error).into());
+        }
         let is_worth_naming = self.steps.len() > 1 || step.action.defragmented_member().is_some();
         if is_worth_naming && !preparation.has_connect_failed {
             self.announce(&step.title, AnnouncedState::Running).await;

@@ -7,7 +7,7 @@ use etcdtop::model::ClusterId;
 use etcdtop::ops::engine::live_cluster::LiveCluster;
 use etcdtop::ops::journal::{Journal, OperationOutcome};
 use etcdtop::ops::lock::value::LockValue;
-use etcdtop::ops::lock::{ClusterLock, KEY, LockError};
+use etcdtop::ops::lock::{ClusterLock, KEY, LockError, LockNeed};
 use etcdtop::ops::plan::{DefragOptions, PlanId, PlanRequest};
 use etcdtop::ops::{
     AccessMode, ConfirmedPlan, Engine, EngineTimeouts, OperationEvent, Progress, confirm, lock,
@@ -19,13 +19,14 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::cli::headless::wait_for_message;
+use crate::common::held_call::HeldCall;
 use crate::common::job::JobHost;
 use crate::common::process::send;
-use crate::common::proxy::{FaultProxy, ProxyFault};
+use crate::common::proxy::{FaultProxy, ProxyFault, endpoints_of};
 use crate::common::run::json;
 use crate::common::watch::PollWatch;
 use crate::common::{wait_for_async, wait_timeout};
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{TestCluster, behind_proxies};
 use crate::support::operate::{dialer, fill, plan};
 
 /// Short enough to expire during a test.
@@ -122,11 +123,11 @@ async fn expired_lock_is_acquired_again_unless_another_process_has_it() {
     let (lease, _) = test.lease().unwrap();
     test.revoke();
     wait_for_async("the lock to get a new lease", || test.lease().filter(|(new, _)| *new != lease)).await;
-    lock.check().await.unwrap();
+    lock.check(LockNeed::Required).await.unwrap();
     test.cluster.etcdctl(&["put", KEY, "another"]);
     let deadline = std::time::Instant::now() + wait_timeout();
     let held = loop {
-        match lock.check().await {
+        match lock.check(LockNeed::Required).await {
             Err(held) => break held.to_string(),
             Ok(()) => assert!(
                 std::time::Instant::now() < deadline,
@@ -165,6 +166,29 @@ async fn lock_that_cannot_be_read_counts_as_held() {
         let refused = job.expect_exit(3, &["defrag", "--dry-run"]).await;
         let unwrapped = refused.err.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(unwrapped.contains(expected), "{}", refused.all());
+    }
+}
+
+/// The calls for the lock time out, and all others work. Meanwhile another job can take the lock.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
+async fn defragmentation_waits_for_a_lock_that_times_out() {
+    let (cluster, proxies) = behind_proxies(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
+    let count = "etcd_disk_backend_defrag_duration_seconds_count";
+    for (is_taken, exit_code, defragmentations) in [(true, 3, 0), (false, 0, 1)] {
+        let call = HeldCall::new(&proxies, "LeaseGrant");
+        let job = JobHost::new(endpoints_of(&proxies));
+        let mut running = job.start(&["defrag", "--yes"]);
+        let is_about_lock = |event: &Value| event["event"] == "waiting" && event.to_string().contains("lock");
+        running.wait_for_event("the wait for the lock", is_about_lock).await;
+        if is_taken {
+            cluster.etcdctl(&["put", KEY, "another"]);
+        }
+        drop(call);
+        let (code, last, err) = running.wait_for_exit().await;
+        assert_eq!(code, exit_code, "{last}\n{err}");
+        assert!(cluster.metrics(0).unwrap().contains(&format!("{count} {defragmentations}\n")));
+        cluster.etcdctl(&["del", KEY]);
     }
 }
 
