@@ -73,8 +73,8 @@ impl ChangeArgs {
 /// Flags of the commands that defragment.
 #[derive(Args, Debug)]
 pub struct RollingArgs {
-    /// Move the leader before its defragmentation, or never: true or false [default: move it if its stall is
-    /// long]
+    /// Move the leader before its defragmentation, or never: true or false [default: move it if leases
+    /// can expire]
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", hide_possible_values = true)]
     pub move_leader: Option<bool>,
     /// Disarm NOSPACE only below this fraction of the quota

@@ -11,7 +11,9 @@ use crate::etcd::{Connection, EtcdError, LeaseId, Permit};
 use crate::model::cluster::defragmentation::LONG_STALL;
 use crate::model::units::latency;
 use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberState, Sentence, sentence};
-use crate::ops::operations::defrag::leader::{LateMoveObstacle, choose_late_target, late_move_delay};
+use crate::ops::operations::defrag::leader::{
+    LateMoveObstacle, choose_late_target, has_release_for_late_move, late_move_delay,
+};
 use crate::ops::plan::Plan;
 use crate::poll::PollHandle;
 
@@ -49,6 +51,7 @@ pub(super) enum LateMoveState {
 
 impl LateMove {
     /// Reads the users, and the leases of the leader `from`. `own_lease` is that of the cluster lock.
+    /// The leases come first, so any other obstacle means that a client may have one.
     pub(super) async fn prepare(
         connection: Connection,
         poll: PollHandle,
@@ -60,6 +63,9 @@ impl LateMove {
             Ok(shortest) => shortest.ok_or(LateMoveObstacle::NoLease)?,
             Err(_) => ASSUMED_LEASE,
         };
+        if !has_release_for_late_move(&poll.view(), from) {
+            return Err(LateMoveObstacle::OldRelease);
+        }
         // The response waits until the member has applied the call, and the leader may be slow.
         let endpoint = poll.view().member(follower).and_then(|m| m.endpoint.clone());
         let follower = endpoint.and_then(|endpoint| poll.connection(&endpoint));
@@ -124,6 +130,14 @@ impl LateMove {
 }
 
 impl LateMoveState {
+    /// See [`LateMoveObstacle::reason_to_move_first`].
+    pub(super) const fn reason_to_move_first(&self) -> Option<&'static str> {
+        match self {
+            Self::Impossible(obstacle) => obstacle.reason_to_move_first(),
+            _ => None,
+        }
+    }
+
     /// Returns the prepared move only once.
     pub(super) fn take_ready(&mut self) -> Option<Box<LateMove>> {
         match std::mem::take(self) {

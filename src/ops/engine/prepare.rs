@@ -125,6 +125,7 @@ impl<C: ClusterApi> Engine<'_, C> {
                 return Ok(PreparedStep { target: Err(error), view: before, until: preparation.deadline });
             }
         };
+        // If only an early move can protect the leases, the last poll postpones the step for that move.
         self.late_move = self.prepare_late_move(&target, &before).await;
         let until = self.cluster.clock() + max_view_age(&before);
         self.check_last_poll(&step, &before, until, preparation).await?;

@@ -245,10 +245,12 @@ impl<C: ClusterApi> Engine<'_, C> {
         let reason = match self.plan.request.leader_move() {
             Some(false) => return Some(LeaderChoice::Stay("as requested")),
             Some(true) => "as requested".into(),
-            None if has_move_failed || !should_move_first(forecast) => {
-                return Some(LeaderChoice::MoveIfLate(leader));
-            }
-            None => format!("expected stall: {}", forecast.describe_time()),
+            None if has_move_failed => return Some(LeaderChoice::MoveIfLate(leader)),
+            None if should_move_first(forecast) => format!("expected stall: {}", forecast.describe_time()),
+            None => match self.late_move.reason_to_move_first() {
+                Some(reason) => reason.into(),
+                None => return Some(LeaderChoice::MoveIfLate(leader)),
+            },
         };
         let step = move_to_best_voter(evidence, leader, &self.plan.different_data, &self.avoided_leaders());
         let Some(step) = step.filter(|_| can_move_leader(evidence)) else {

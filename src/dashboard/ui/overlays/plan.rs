@@ -356,7 +356,7 @@ fn leader_hint(dialog: &PlanDialog) -> &'static str {
     match step.and_then(|step| step.forecast) {
         // The steps before it can still correct a guess.
         Some(forecast) if forecast.is_measured() && should_move_first(forecast) => "moves first",
-        _ => "moves if its stall is long",
+        _ => "moves if leases can expire",
     }
 }
 

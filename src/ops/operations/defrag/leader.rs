@@ -2,7 +2,8 @@
 //!
 //! A move fails the writes that are on their way to the leader. A leader that stalls renews no lease.
 //! So by default the leader is moved first only if a long stall is expected. Otherwise it gets a late move:
-//! etcd accepts `MoveLeader` during the defragmentation. `docs/reference/benchmarks.md` has the measurements.
+//! etcd accepts `MoveLeader` during the defragmentation. If only authentication or the release prevents that,
+//! and a client has a lease, the leader is moved first too. `docs/reference/benchmarks.md` has the measurements.
 
 use std::time::Duration;
 
@@ -31,6 +32,19 @@ pub enum LateMoveObstacle {
     TooFewVoters,
     #[strum(to_string = "etcd did not report whether authentication is enabled")]
     NoResponse,
+}
+
+impl LateMoveObstacle {
+    /// Returns why the leader must be moved first instead. The other obstacles leave no lease to protect,
+    /// or no safe move.
+    pub const fn reason_to_move_first(self) -> Option<&'static str> {
+        match self {
+            Self::Authentication => Some("leases need that with authentication"),
+            Self::OldRelease => Some("leases need that on this etcd version"),
+            Self::NoResponse => Some("leases need that if authentication is on"),
+            Self::NoLease | Self::TooFewVoters => None,
+        }
+    }
 }
 
 impl PlanBuilder<'_> {
@@ -71,7 +85,7 @@ fn describe_leader_rule(plan: &Plan, view: &ClusterView) -> Option<String> {
         Some(false) => "The leader is not moved. Short leases can expire during its defragmentation.".into(),
         None => format!(
             "The leader is moved first if a stall above {} s is expected. Otherwise it can be moved \
-             during its stall, so that no lease of a client expires.",
+             before or during its stall, so that no lease of a client expires.",
             LONG_STALL.as_secs()
         ),
     })
@@ -86,12 +100,12 @@ pub fn should_move_first(forecast: StallForecast) -> bool {
     forecast.longest() > LONG_STALL
 }
 
-/// Checks the conditions of a late move that the view shows.
-fn check_late_move(evidence: &ClusterEvidence, leader: MemberId) -> Result<(), LateMoveObstacle> {
-    let release = evidence.member(leader).and_then(release_of);
-    if release.is_none_or(|release| FORMER_LEADER_REVOKES_LEASES.affects(release)) {
-        return Err(LateMoveObstacle::OldRelease);
-    }
+pub fn has_release_for_late_move(view: &ClusterView, leader: MemberId) -> bool {
+    let release = view.member(leader).and_then(release_of);
+    release.is_some_and(|release| !FORMER_LEADER_REVOKES_LEASES.affects(release))
+}
+
+fn check_other_voters(evidence: &ClusterEvidence, leader: MemberId) -> Result<(), LateMoveObstacle> {
     // The stalled member may step down and then cast no vote, so the others must elect the leader alone.
     let others =
         evidence.voters().filter(|m| m.id != Some(leader) && check_member(evidence, m) == Condition::Met);
@@ -108,7 +122,7 @@ pub fn choose_late_target(
     leader: MemberId,
     avoided: &[MemberId],
 ) -> Result<MemberId, LateMoveObstacle> {
-    check_late_move(evidence, leader)?;
+    check_other_voters(evidence, leader)?;
     let step = move_to_best_voter(evidence, leader, &plan.different_data, avoided)
         .filter(|step| hazards::check_before(plan, &step.action, evidence) == Condition::Met);
     step.and_then(|step| step.action.member()).ok_or(LateMoveObstacle::TooFewVoters)
@@ -188,7 +202,7 @@ mod tests {
         ] {
             let mut view = healthy(3);
             view.members[0].status.as_mut().unwrap().version = version.into();
-            assert_eq!(check_late_move(&view, view.leader.unwrap()).is_ok(), is_fixed, "{version}");
+            assert_eq!(has_release_for_late_move(&view, view.leader.unwrap()), is_fixed, "{version}");
         }
     }
 
@@ -200,7 +214,7 @@ mod tests {
             let view =
                 (1..=failed).fold(healthy(voters), |view, i| with_state(view, i, MemberState::Hung, ""));
             assert_eq!(
-                check_late_move(&view, view.leader.unwrap()).is_ok(),
+                check_other_voters(&view, view.leader.unwrap()).is_ok(),
                 is_possible,
                 "{voters}, {failed}"
             );

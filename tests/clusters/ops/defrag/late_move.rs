@@ -56,6 +56,24 @@ async fn assert_leader_stays(cluster: &TestCluster, leader: usize, flags: &[&str
     job
 }
 
+/// Without a lease of a client, the leader stays. With one, it is a follower when it stalls.
+async fn assert_leader_moves_first_for_a_lease(cluster: &TestCluster, flags: &[&str]) {
+    let leader = cluster.leader();
+    let name = &cluster.members()[leader].name;
+    let job = JobHost::new(cluster.endpoints_text());
+    let args = [&["defrag", "--yes", "--member", name, "-o", "json"], flags].concat();
+    let report = json(&job.expect_exit(0, &args).await);
+    assert_eq!(report["steps"].as_array().unwrap().len(), 1, "{report}");
+    assert_eq!(cluster.leader(), leader);
+
+    cluster.etcdctl(&[&["lease", "grant", "600"], flags].concat());
+    let (running, stall) = stall_leader(cluster, leader, &job, flags).await;
+    assert!(cluster.metrics(leader).unwrap().contains("\netcd_server_is_leader 0"));
+    drop(stall);
+    assert_eq!(finish(running, &job).await.1, 0);
+    assert_ne!(cluster.leader(), leader);
+}
+
 async fn check_late_move(version: &str) {
     let (cluster, proxies) =
         behind_proxies(SandboxOptions { version: Some(version.into()), ..SandboxOptions::default() }).await;
@@ -96,10 +114,8 @@ async fn late_move_works_on_older_versions() {
 /// The etcd 3.4 of the tests is older than 3.4.31.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-guards: older etcd"]
-async fn leader_that_could_revoke_live_leases_stays() {
-    let cluster = TestCluster::with_version("3.4").await;
-    cluster.etcdctl(&["lease", "grant", "600"]);
-    assert_leader_stays(&cluster, cluster.leader(), &[], "this etcd version").await;
+async fn leader_that_could_revoke_live_leases_is_moved_first() {
+    assert_leader_moves_first_for_a_lease(&TestCluster::with_version("3.4").await, &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,19 +144,18 @@ async fn leader_stays_if_the_flag_says_so() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-guards: root"]
-async fn leader_stays_if_a_certificate_authenticates_without_a_password() {
+async fn leader_is_moved_first_if_a_certificate_authenticates_without_a_password() {
     let certs = TestCerts::new();
     let cluster =
         TestCluster::start(SandboxOptions { tls: Some(certs.mutual_tls().0), ..SandboxOptions::default() })
             .await;
-    let leader = cluster.leader();
-    for command in ["lease grant 600", "user add root:x", "user grant-role root root", "auth enable"] {
+    for command in ["user add root:x", "user grant-role root root", "auth enable"] {
         cluster.etcdctl(&command.split(' ').collect::<Vec<_>>());
     }
     let root = certs.issue_to_user("root");
     let flags = [("cacert", certs.ca()), ("cert", root.cert), ("key", root.key)]
         .map(|(flag, file)| format!("--{flag}={}", file.display()));
-    assert_leader_stays(&cluster, leader, &flags.each_ref().map(String::as_str), "with authentication").await;
+    assert_leader_moves_first_for_a_lease(&cluster, &flags.each_ref().map(String::as_str)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
