@@ -11,6 +11,7 @@ pub mod copy_table;
 pub mod full_disk;
 pub mod guide;
 pub mod installation;
+pub(crate) mod liveness;
 mod local_etcd;
 pub(crate) mod network;
 pub mod next_step;

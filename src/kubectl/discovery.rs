@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::command::run_json;
 use super::error::{KubectlError, PluginError};
 use crate::model::endpoint::DEFAULT_CLIENT_PORT;
+use crate::model::host::liveness::LivenessProbe;
 use crate::model::host::pods::{EtcdPod, KubeContext, PodCluster};
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::text::{quoted_path, shell_quoted};
@@ -365,6 +366,7 @@ fn read_pod(pod: &Value) -> EtcdPod {
         addresses: items(&status["podIPs"]).iter().map(|address| text(&address["ip"]).to_owned()).collect(),
         is_ready: items(&status["conditions"]).iter().any(|c| c["type"] == "Ready" && c["status"] == "True"),
         has_tls,
+        liveness_probe: Some(LivenessProbe::from_container(container)),
         tls_files: if has_tls { files.collect() } else { Vec::new() },
         installation: if is_static(pod) { Installation::default() } else { read_installation(pod) },
         variables: items(&container["env"]).iter().map(|v| text(&v["name"]).to_owned()).collect(),

@@ -11,6 +11,7 @@ mod logs;
 mod names;
 mod repair;
 mod sentences;
+pub mod stall_forecast;
 pub mod upgrade;
 pub mod verdict;
 

@@ -4,6 +4,7 @@
 pub mod clients;
 pub mod files;
 pub mod full_disk;
+pub mod liveness;
 pub mod local_etcd;
 pub mod peer_link;
 pub mod peer_probe;

@@ -25,12 +25,12 @@ use super::call::PendingCall;
 use super::event::OperationEvent;
 use super::journal::JournalLine;
 use super::operations::defrag::checks::find_full_quota;
-use super::operations::defrag::forecast::StallForecast;
 use super::outcome::{OperationOutcome, StepOutcome, StepStats, StopPoint, StopReason};
 use super::plan::step_input::StepInput;
 use super::plan::{DefragOptions, PlanRequest, StepAction};
 use super::table::properties::SafePoint;
 use crate::etcd::EtcdError;
+use crate::model::cluster::stall_forecast::StallForecast;
 use crate::model::{ClusterEvidence, ClusterView, MemberId, Sentence, sentence};
 
 pub use self::state::Engine;

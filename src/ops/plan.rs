@@ -21,9 +21,9 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use self::conditions::Refusal;
 use self::run_options::RunOptions;
-use super::operations::defrag::forecast::StallForecast;
 use super::table::StepKind;
 use crate::advice::guide::GuideLine;
+use crate::model::cluster::stall_forecast::StallForecast;
 use crate::model::{Bytes, ClusterEvidence, ClusterId, MemberId, NamedMember, Sentence};
 
 pub use super::operations::defrag::DefragOptions;

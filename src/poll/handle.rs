@@ -129,6 +129,16 @@ impl PollHandle {
         evidence
     }
 
+    /// Adds the liveness probe of the member on this host to `evidence`. All later views have it too.
+    pub(crate) async fn read_liveness_probe(
+        &self,
+        mut evidence: Arc<ClusterEvidence>,
+    ) -> Arc<ClusterEvidence> {
+        self.local.read_liveness_probe(&evidence).await;
+        self.local.attach(Arc::make_mut(&mut evidence));
+        evidence
+    }
+
     /// Returns whether [`Self::inspect_host`] has given up, so that the view lacks its evidence.
     pub(crate) fn has_stalled_inspection(&self) -> bool {
         self.local.has_stalled()

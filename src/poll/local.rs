@@ -31,6 +31,7 @@ use crate::host::{
 };
 use crate::kubectl::read_evidence;
 use crate::model::cluster::change::ClusterChange;
+use crate::model::host::liveness::LivenessProbe;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::peer_link::PeerLink;
 use crate::model::host::peer_probe::{PeerProbe, PortState};
@@ -49,6 +50,7 @@ use peer_ports::{needs_probes, probe_peers};
 /// A disk that does nothing for this time hangs.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(2);
+const MANIFEST_TIMEOUT: Duration = Duration::from_secs(2);
 const TOTALS_INTERVAL: Duration = Duration::from_secs(300);
 const MEMORY_INTERVAL: Duration = Duration::from_secs(30);
 /// A new leader learns within this time which entries are committed.
@@ -165,10 +167,19 @@ impl LocalOptions {
     }
 }
 
+/// Returns the probe of the static pod on this host, if that has the peer URL of a member.
+fn find_liveness_probe(view: &ClusterView) -> Option<LivenessProbe> {
+    let member_urls = view.members.iter().flat_map(|m| &m.peer_urls).map(UntrustedText::raw).collect_vec();
+    let host = HostFiles::this();
+    let setups = stored_setups(&host).filter(|setup| setup.peer_urls().any(|url| member_urls.contains(&url)));
+    setups.filter_map(|setup| setup.pod).map(|pod| pod.liveness_probe()).next()
+}
+
 #[derive(Debug, Default)]
 struct LocalEvidence {
     pod_reports: Vec<PodReport>,
     etcd: Option<Arc<LocalEtcd>>,
+    liveness_probe: Option<LivenessProbe>,
     has_stalled: bool,
     lacks_etcd: bool,
     change: Option<Arc<ClusterChange>>,
@@ -229,6 +240,7 @@ impl LocalPoller {
         if self.options.has_short_names {
             evidence.shorten_names();
         }
+        evidence.liveness_probe = own.liveness_probe;
         evidence.pod_reports.clone_from(&own.pod_reports);
         evidence.change.clone_from(&own.change);
         evidence.stored_totals.clone_from(&own.totals);
@@ -305,6 +317,7 @@ impl LocalPoller {
             self.evidence().pod_reports = reports;
             return;
         }
+        self.read_liveness_probe(&evidence).await;
         let probes = if self.may_have_member(&evidence) {
             self.inspect_member(&evidence).await
         } else {
@@ -313,6 +326,15 @@ impl LocalPoller {
         self.evidence().peer_probes = probes;
         self.link_reader.forget_addresses();
         self.read_links(&evidence).await;
+    }
+
+    /// Reads only the manifest, so a plan can wait for it also during an incident.
+    pub(super) async fn read_liveness_probe(&self, evidence: &Arc<ClusterEvidence>) {
+        let view = Arc::clone(evidence);
+        let read = self.file_access.run(MANIFEST_TIMEOUT, move |()| find_liveness_probe(&view));
+        if let Some(probe) = read.await {
+            self.evidence().liveness_probe = probe;
+        }
     }
 
     /// Returns whether a member of the polled cluster can be on this host.

@@ -12,7 +12,7 @@ use crate::common::certs::TestCerts;
 use crate::common::pty::Pty;
 use crate::common::wait_timeout;
 use crate::common::watch::PollWatch;
-use crate::support::cluster::{NEWEST, TestCluster, test_each_version};
+use crate::support::cluster::{TestCluster, test_each_version};
 
 struct JwtCluster {
     cluster: TestCluster,

@@ -84,12 +84,20 @@ pub struct RollingArgs {
     /// Stop if a defragmentation blocks a member for longer than this
     #[arg(long, value_name = "DURATION", value_hint = ValueHint::Other, value_parser = parse_positive_duration)]
     max_stall: Option<Duration>,
+    /// Defragment although the stall outlasts the liveness probe; the kubelet may kill etcd
+    #[arg(long)]
+    ignore_liveness_probe: bool,
 }
 
 impl RollingArgs {
     pub fn options(&self, change: &ChangeArgs) -> RunOptions {
         let disarm_below = Some(self.disarm_threshold);
-        RunOptions { disarm_below, max_stall: self.max_stall, ..change.options() }
+        RunOptions {
+            disarm_below,
+            max_stall: self.max_stall,
+            ignores_liveness_probe: self.ignore_liveness_probe,
+            ..change.options()
+        }
     }
 }
 

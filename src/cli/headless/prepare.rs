@@ -308,13 +308,14 @@ pub async fn add_host_evidence(
     })
 }
 
-/// Reads what the forecast of a stall and its warning need.
+/// Reads what the forecast of a stall and its checks need.
 async fn add_stall_evidence(poll: &PollHandle, evidence: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
     poll.find_kubernetes().await;
     // The log of a pod needs another call of kubectl, which can take seconds.
     if evidence.connection.pods.is_some() {
         return evidence;
     }
+    let evidence = poll.read_liveness_probe(evidence).await;
     timeout(INSPECTION_TIMEOUT, poll.read_host_and_logs(Arc::clone(&evidence))).await.unwrap_or(evidence)
 }
 

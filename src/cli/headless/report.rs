@@ -8,10 +8,10 @@ use serde_json::json;
 
 use crate::cli::output::{print_json, warn_if_unwritten};
 use crate::config::OutputFormat;
+use crate::model::cluster::stall_forecast::ForecastSource;
 use crate::model::{Bytes, ClusterId, MemberId, Sentence};
 use crate::ops::OperationEvent;
 use crate::ops::journal::operation::{Operation, StepState};
-use crate::ops::operations::defrag::forecast::ForecastSource;
 use crate::ops::operations::perf::report::PerfReport;
 use crate::ops::outcome::StepOutcome;
 use crate::ops::plan::{Plan, PlanId, PreflightCheck, Step, StepAction, serialize_checks};

@@ -9,6 +9,7 @@ use super::reader::{
     EtcdSettings, SettingsError, Variables, as_text, expand, items, parse_flags, parse_yaml,
 };
 use crate::host::files::HostFiles;
+use crate::model::host::liveness::LivenessProbe;
 
 /// A parsed manifest. Its methods read the container named `etcd`, or else the first one.
 #[derive(Debug)]
@@ -41,6 +42,10 @@ impl PodManifest {
     /// Returns a value of `resources.limits` as it is written, such as `64Mi` for `memory`.
     pub(crate) fn limit(&self, resource: &str) -> Option<String> {
         self.container()["resources"]["limits"].get(resource).map(as_text)
+    }
+
+    pub(crate) fn liveness_probe(&self) -> LivenessProbe {
+        LivenessProbe::from_container(self.container())
     }
 
     /// Only the kubelet knows the value of a variable with `valueFrom`.

@@ -10,6 +10,7 @@ use super::change::ClusterChange;
 use super::connection::ConnectionFlags;
 use crate::model::host::clients::ClientLoad;
 use crate::model::host::full_disk::LOW_SPACE;
+use crate::model::host::liveness::LivenessProbe;
 use crate::model::host::local_etcd::{BlockingProcess, LocalEtcd};
 use crate::model::host::peer_link::PeerLink;
 use crate::model::host::peer_probe::PeerProbe;
@@ -30,6 +31,8 @@ pub struct ClusterEvidence {
     pub connection: ConnectionFlags,
     /// `None` if no member runs on this host, and until the host was inspected.
     pub local_etcd: Option<Arc<LocalEtcd>>,
+    /// From the manifest of a member on this host. `None` without one, and until it was read.
+    pub liveness_probe: Option<LivenessProbe>,
     /// Whether the user has selected no cluster, and a search of this host has found no member.
     pub lacks_local_etcd: bool,
     /// One statement for each mount of this host that etcdtop skips now.

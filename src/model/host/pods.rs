@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::model::endpoint::{DEFAULT_CLIENT_PORT, parse_urls};
+use crate::model::host::liveness::LivenessProbe;
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::log::LogReport;
 use crate::model::{Endpoint, UntrustedText};
@@ -46,6 +47,7 @@ pub struct EtcdPod {
     pub has_tls: bool,
     /// Each pair is a flag of etcdctl and a file in the container, such as `("cacert", "/pki/ca.crt")`.
     pub tls_files: Vec<(&'static str, String)>,
+    pub liveness_probe: Option<LivenessProbe>,
     /// Names of the variables in the container.
     pub variables: Vec<String>,
     /// The names that the pods of one `StatefulSet` have in common. Its kind is not set.

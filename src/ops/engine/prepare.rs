@@ -167,6 +167,7 @@ impl<C: ClusterApi> Engine<'_, C> {
         {
             return Ok((view, Some(StepOutcome::NotNeeded(reason))));
         }
+        self.check_liveness_probe(&view)?;
         if self.postpone_leader(&view).is_some() {
             return Err(Obstacle::Temporary);
         }

@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use super::api::{ClusterApi, PollScope};
 use super::state::{Engine, WaitError};
+use crate::advice::liveness::{ignore_probe, raise_probe};
+use crate::model::cluster::stall_forecast::StallForecast;
 use crate::model::units::{age, short_duration};
 use crate::model::{Bytes, ClusterEvidence, ClusterView, MemberId, MemberView, Sentence, sentence};
 use crate::ops::lock::announcement::AnnouncedState;
 use crate::ops::operations::defrag::checks::{check_before, snapshot_of};
-use crate::ops::operations::defrag::forecast::StallForecast;
 use crate::ops::operations::defrag::leader::{can_move_leader, should_move_first};
 use crate::ops::operations::move_leader::move_to_best_voter;
 use crate::ops::outcome::OperationOutcome;
-use crate::ops::plan::conditions::Condition;
+use crate::ops::plan::conditions::{Condition, Refusal};
 use crate::ops::plan::step_input::StepInput;
 use crate::ops::plan::{DefragOptions, OnStepFailure, Plan, PlanRequest, Step, StepAction};
 use crate::ops::table::StepKind;
@@ -166,6 +167,22 @@ impl<C: ClusterApi> Engine<'_, C> {
             return Err(WaitError::TooLong(sentence!(
                 "it takes about {time}, so it would end outside the window {window}"
             )));
+        }
+        Ok(())
+    }
+
+    /// Fails if the liveness probe would kill the member of the current step.
+    /// The members before it may have taken longer than the plan expected.
+    pub(super) fn check_liveness_probe(&self, evidence: &ClusterEvidence) -> Result<(), WaitError> {
+        if self.plan.options.ignores_liveness_probe {
+            return Ok(());
+        }
+        if let Some(m) = self.step().action.defragmented_member().and_then(|id| evidence.member(id))
+            && let Some(forecast) = self.forecast(m.in_use())
+            && let Some(problem) = evidence.find_fatal_stall(m, forecast)
+        {
+            let next = raise_probe().then(ignore_probe(None));
+            return Err(WaitError::NotMet(Refusal::new(problem, next).line()));
         }
         Ok(())
     }

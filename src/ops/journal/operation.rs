@@ -5,9 +5,9 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use crate::model::cluster::stall_forecast::StallForecast;
 use crate::model::{Bytes, MemberId, Sentence, Severity, sentence};
 use crate::ops::event::{OperationEvent, Progress};
-use crate::ops::operations::defrag::forecast::StallForecast;
 use crate::ops::operations::member::MemberChange;
 use crate::ops::operations::recovery::cause::HOW_TO_FIND;
 use crate::ops::outcome::{OperationOutcome, StepOutcome, StepStats, step_line};

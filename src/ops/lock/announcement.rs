@@ -6,9 +6,9 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::model::cluster::defragmentation::{Defragmentation, DefragmentationState};
+use crate::model::cluster::stall_forecast::{ForecastSource, StallForecast};
 use crate::model::{Bytes, MemberId, Sentence};
 use crate::ops::journal::operation::{StepState, StepTime};
-use crate::ops::operations::defrag::forecast::{ForecastSource, StallForecast};
 use crate::ops::outcome::{StepOutcome, StepStats};
 use crate::ops::plan::{Step, StepAction};
 

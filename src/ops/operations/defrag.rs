@@ -1,8 +1,8 @@
 //! Rolling defragmentation: one voter at a time, the leader last.
 
 pub(in crate::ops) mod checks;
-pub mod forecast;
 pub(crate) mod leader;
+mod liveness;
 pub(in crate::ops) mod plan;
 pub mod rule;
 

@@ -29,6 +29,9 @@ pub struct RunOptions {
     /// Defragment the other members although one has failed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub continue_on_error: bool,
+    /// Defragment a member although the kubelet is expected to kill it meanwhile.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub ignores_liveness_probe: bool,
     #[serde(skip_serializing_if = "HoldPolicy::is_default")]
     pub hold_policy: HoldPolicy,
 }

@@ -3,4 +3,5 @@
 mod defaults;
 mod etcd_defrag;
 mod late_move;
+mod liveness;
 mod other_clients;

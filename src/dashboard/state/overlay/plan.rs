@@ -45,6 +45,7 @@ pub enum PlanField {
     Source,
     Verify,
     MoveLeader,
+    IgnoreProbe,
     SnapshotFirst,
     /// The name that confirms the plan.
     Name,
@@ -102,6 +103,9 @@ impl PlanDialog {
         }
         if can_move_leader(view) && self.defragmented_members().any(|m| m.role == Role::Leader) {
             fields.push(PlanField::MoveLeader);
+        }
+        if self.evidence.options.ignores_liveness_probe || self.plan.find_fatal_stall(view).is_some() {
+            fields.push(PlanField::IgnoreProbe);
         }
         if self.request.properties().snapshot_first != SnapshotFirst::Never {
             fields.push(PlanField::SnapshotFirst);
@@ -271,6 +275,7 @@ impl PlanDialog {
                 PlanRequest::Defragment(DefragOptions { move_leader, .. })
                 | PlanRequest::RecoverNoSpace { move_leader, .. },
             ) => *move_leader = next_field(&[None, Some(true), Some(false)], *move_leader, by),
+            (PlanField::IgnoreProbe, _) => self.evidence.options.ignores_liveness_probe ^= true,
             (PlanField::SnapshotFirst, _) => self.has_snapshot = !self.has_snapshot,
             _ => {}
         }
@@ -291,9 +296,10 @@ impl PlanDialog {
     /// Fails if there is no plan for this request.
     pub fn open(
         request: PlanRequest,
-        evidence: PlanInput,
+        mut evidence: PlanInput,
         resumed: Option<PastOperation>,
     ) -> Result<Self, PlanError> {
+        evidence.options = resumed.as_ref().map(|past| past.options.clone()).unwrap_or_default();
         let mut dialog = Self {
             plan: planner::plan(&request, &evidence)?,
             texts: if resumed.is_none() { text_fields(&request) } else { BTreeMap::new() },
@@ -402,7 +408,6 @@ impl PlanDialog {
                 if self.has_snapshot { Some(self.evidence.snapshot_directory.clone()) } else { None };
         }
         self.evidence.has_snapshot = self.has_snapshot;
-        self.evidence.options = self.resumed.as_ref().map(|past| past.options.clone()).unwrap_or_default();
         let mut plan = planner::plan(&self.request, &self.evidence)?;
         if let Some(past) = &self.resumed {
             mark_resumed(&mut plan, past);
@@ -436,6 +441,7 @@ impl PlanDialog {
     pub(crate) fn update_checks(&mut self, evidence: PlanInput) -> bool {
         let has_older_probes = self.has_older_probes(&evidence.probes);
         let has_lost_member = self.has_lost_member(&evidence.view);
+        let evidence = PlanInput { options: self.evidence.options.clone(), ..evidence };
         let mut new = Self { evidence, ..self.clone() };
         new.make_plan();
         if new.user_change != UserChange::Option {

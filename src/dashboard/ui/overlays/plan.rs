@@ -213,7 +213,7 @@ fn keys(state: &State, dialog: &PlanDialog) -> StyledLine {
         PlanField::Keep | PlanField::Source | PlanField::Verify | PlanField::MoveLeader => {
             Some(arrows(state, "←→"))
         }
-        PlanField::SnapshotFirst => Some("space"),
+        PlanField::IgnoreProbe | PlanField::SnapshotFirst => Some("space"),
         _ => None,
     };
     let keys = [
@@ -341,6 +341,11 @@ fn option_row(state: &State, dialog: &PlanDialog, field: PlanField) -> Option<St
             Some(true) => ("Leader", choice("move".into(), "a few writes can fail")),
             Some(false) => ("Leader", choice("stay".into(), "short leases can expire")),
         },
+        (PlanField::IgnoreProbe, _) => {
+            let mark = if dialog.plan.options.ignores_liveness_probe { 'x' } else { ' ' };
+            let switch = format!("[{mark}] ignore the probe   ");
+            ("Liveness", spans![styled(switch, style), muted("the kubelet may kill etcd")])
+        }
         (PlanField::SnapshotFirst, _) => {
             let switch = format!("[{}] save one first   ", if dialog.has_snapshot { 'x' } else { ' ' });
             ("Snapshot", spans![styled(switch, style), muted(snapshot_hint(dialog))])

@@ -27,12 +27,14 @@ use super::quota::{
 };
 use super::retention::{self, FULL_IN_USE, LongRetention, MOSTLY_IN_USE};
 use crate::advice::change::{Change, harmless};
+use crate::advice::liveness::{ignore_probe, raise_probe};
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::SizeThreshold::PercentOfQuota;
 use crate::diagnose::finding::{Finding, FindingKind, Layer, Pane, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
+use crate::model::cluster::stall_forecast::StallForecast;
 use crate::model::log::Cause;
 use crate::model::units::time_between;
 use crate::model::{Alarm, AlarmKind, ClusterView, MemberGroup, Part, Sentence, Severity, sentence};
@@ -144,12 +146,20 @@ const PUTS_FAIL: &str = "puts fail on every member";
 fn no_space(input: &Evidence<'_>, found: &mut FindingCollector) {
     let view = input.view;
     let Some(raisers) = name_raisers(view, AlarmKind::NoSpace) else { return };
-    let NoSpaceAdvice { effect, next } = match full_db(view) {
+    let NoSpaceAdvice { effect, mut next } = match full_db(view) {
         Some(db) => advise_on_full_db(input, &db),
         None => NoSpaceAdvice { effect: PUTS_FAIL.into(), next: advise_without_full_db(view) },
     };
+    let recovers = next.steps().iter().any(|step| step.action() == Some(&Action::Recover));
+    let fatal_stall = if recovers { find_fatal_stall(input) } else { None };
+    if fatal_stall.is_some() {
+        next = raise_probe().then(next).then(ignore_probe(Some("recover nospace")));
+    }
     let line = sentence!("NOSPACE raised by {}: {}", &raisers, effect);
     let finding = found.add(Severity::Critical, None, line, next);
+    if let Some(problem) = fatal_stall {
+        finding.add_evidence(problem);
+    }
     finding.cause = Some(Cause::QuotaFull);
     finding.past_statement = sentence!("NOSPACE was raised by {}", raisers);
     for m in view.responding() {
@@ -157,6 +167,14 @@ fn no_space(input: &Evidence<'_>, found: &mut FindingCollector) {
             finding.add_evidence(describe_sizes(m, size));
         }
     }
+}
+
+/// Returns why the liveness probe would block a recovery.
+fn find_fatal_stall(input: &Evidence<'_>) -> Option<Sentence> {
+    let history = &input.history.defragmentations;
+    let past = [history.list(input.view), history.journal.clone()].concat();
+    let mut voters = input.view.voters().filter(|m| m.state.is_responding());
+    voters.find_map(|m| input.view.find_fatal_stall(m, StallForecast::new(m, &past, None)))
 }
 
 fn advise_on_full_db(input: &Evidence<'_>, db: &QuotaUse<'_>) -> NoSpaceAdvice {

@@ -209,3 +209,20 @@ fn leader_moves_after_a_long_stall_but_not_after_a_restart() {
         assert_eq!((end, started), (OperationOutcome::Done, steps), "{events:#?}");
     }
 }
+
+#[test]
+fn stall_that_outlasts_the_liveness_probe_stops_the_next_member() {
+    use crate::model::host::liveness::LivenessProbe;
+    let request = PlanRequest::Defragment(DefragOptions::default());
+    for (stall, ignores_liveness_probe, calls) in [(100, false, 3), (130, false, 1), (130, true, 3)] {
+        let view = ClusterEvidence { liveness_probe: Some(LivenessProbe::KUBEADM), ..healthy(3) };
+        let options = RunOptions { ignores_liveness_probe, ..RunOptions::default() };
+        let (end, log, _) =
+            run_plan_with(&options, None, &request, view, vec![(2, SimFault::LateFinish(stall))]);
+        assert_eq!(
+            (log.calls.len(), end == OperationOutcome::Done),
+            (calls, calls == 3),
+            "{stall} s: {end:?}"
+        );
+    }
+}

@@ -7,8 +7,8 @@
 
 use std::time::Duration;
 
-use super::forecast::StallForecast;
 use crate::model::cluster::defragmentation::LONG_STALL;
+use crate::model::cluster::stall_forecast::StallForecast;
 use crate::model::cluster::upgrade::release_of;
 use crate::model::version::known_defects::FORMER_LEADER_REVOKES_LEASES;
 use crate::model::{ClusterEvidence, ClusterView, MemberId};

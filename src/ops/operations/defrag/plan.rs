@@ -20,10 +20,10 @@ use itertools::Itertools;
 
 use super::DefragOptions;
 use super::checks::{can_defragment, find_full_quota, free_disk_space};
-use super::forecast::StallForecast;
 use super::rule::DefragRule;
 use crate::advice::change::{Change, harmless};
 use crate::advice::cluster::advise_on_hidden;
+use crate::model::cluster::stall_forecast::StallForecast;
 use crate::model::cluster::upgrade::release_of;
 use crate::model::member::DEFAULT_QUOTA;
 use crate::model::units::{quantity, thousands};
@@ -417,6 +417,7 @@ impl<'a> PlanBuilder<'a> {
                 ..Step::new(StepAction::Defragment { member: id }, title, etcdctl)
             });
         }
+        self.liveness_check();
         self.kubernetes_check();
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use etcd_client::Client;
+use etcd_client::{Client, ConnectOptions};
 use etcdtop::sandbox::SandboxOptions;
 use serde_json::Value;
 
@@ -56,22 +56,43 @@ async fn assert_leader_stays(cluster: &TestCluster, leader: usize, flags: &[&str
     job
 }
 
-/// Without a lease of a client, the leader stays. With one, it is a follower when it stalls.
-async fn assert_leader_moves_first_for_a_lease(cluster: &TestCluster, flags: &[&str]) {
-    let leader = cluster.leader();
-    let name = &cluster.members()[leader].name;
+/// The lease of the cluster lock is no reason for a move.
+async fn assert_leader_moves_only_for_a_lease(cluster: &TestCluster, leader: usize, flags: &[&str]) {
     let job = JobHost::new(cluster.endpoints_text());
-    let args = [&["defrag", "--yes", "--member", name, "-o", "json"], flags].concat();
-    let report = json(&job.expect_exit(0, &args).await);
-    assert_eq!(report["steps"].as_array().unwrap().len(), 1, "{report}");
-    assert_eq!(cluster.leader(), leader);
-
+    let args =
+        [&["defrag", "--yes", "--member", &cluster.members()[leader].name, "-o", "json"], flags].concat();
+    let actions = async || {
+        let report = json(&job.expect_exit(0, &args).await);
+        report["steps"].as_array().unwrap().iter().map(|step| step["action"].clone()).collect::<Vec<_>>()
+    };
+    assert_eq!(actions().await, ["defragment"]);
     cluster.etcdctl(&[&["lease", "grant", "600"], flags].concat());
-    let (running, stall) = stall_leader(cluster, leader, &job, flags).await;
+    assert_eq!(actions().await, ["move_leader", "defragment"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: root"]
+async fn lease_is_renewed_while_a_former_leader_with_authentication_stalls() {
+    let cluster = TestCluster::new().await;
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    enable_authentication(&cluster);
+    let login = ConnectOptions::new().with_user("root", "x");
+    let mut client = Client::connect([cluster.endpoints()[follower].raw()], Some(login)).await.unwrap();
+    let lease = client.lease_grant(600, None).await.unwrap().id();
+    let job = JobHost::new(cluster.endpoints_text());
+    let (running, stall) = stall_leader(&cluster, leader, &job, &["--user=root:x"]).await;
     assert!(cluster.metrics(leader).unwrap().contains("\netcd_server_is_leader 0"));
+    // After a write, a stalled leader would renew no lease.
+    client.put("a", "b", None).await.unwrap();
+    tokio::time::timeout(wait_timeout(), client.lease_keep_alive(lease)).await.unwrap().unwrap();
     drop(stall);
     assert_eq!(finish(running, &job).await.1, 0);
-    assert_ne!(cluster.leader(), leader);
+}
+
+fn enable_authentication(cluster: &TestCluster) {
+    for command in ["user add root:x", "user grant-role root root", "auth enable"] {
+        cluster.etcdctl(&command.split(' ').collect::<Vec<_>>());
+    }
 }
 
 async fn check_late_move(version: &str) {
@@ -115,7 +136,8 @@ async fn late_move_works_on_older_versions() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-guards: older etcd"]
 async fn leader_that_could_revoke_live_leases_is_moved_first() {
-    assert_leader_moves_first_for_a_lease(&TestCluster::with_version("3.4").await, &[]).await;
+    let cluster = TestCluster::with_version("3.4").await;
+    assert_leader_moves_only_for_a_lease(&cluster, cluster.leader(), &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -149,13 +171,12 @@ async fn leader_is_moved_first_if_a_certificate_authenticates_without_a_password
     let cluster =
         TestCluster::start(SandboxOptions { tls: Some(certs.mutual_tls().0), ..SandboxOptions::default() })
             .await;
-    for command in ["user add root:x", "user grant-role root root", "auth enable"] {
-        cluster.etcdctl(&command.split(' ').collect::<Vec<_>>());
-    }
+    let leader = cluster.leader();
+    enable_authentication(&cluster);
     let root = certs.issue_to_user("root");
     let flags = [("cacert", certs.ca()), ("cert", root.cert), ("key", root.key)]
         .map(|(flag, file)| format!("--{flag}={}", file.display()));
-    assert_leader_moves_first_for_a_lease(&cluster, &flags.each_ref().map(String::as_str)).await;
+    assert_leader_moves_only_for_a_lease(&cluster, leader, &flags.each_ref().map(String::as_str)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -347,3 +347,27 @@ fn short_and_full_name_confirm_the_defragmentation_of_the_leader() {
         assert_eq!([member.label(), member.name.as_str()], [SHORT, FULL]);
     }
 }
+
+#[test]
+fn stall_beyond_the_liveness_probe_needs_its_option() {
+    use crate::model::host::liveness::LivenessProbe;
+    for key in ["D", "R"] {
+        let mut view = no_space();
+        let mut s = prod(view.clone(), 100 * GIB);
+        press(&mut s, key);
+        assert!(dialog(&s).can_start() && !dialog(&s).fields().contains(&PlanField::IgnoreProbe));
+
+        view.liveness_probe = Some(LivenessProbe::KillsAfter(Duration::from_millis(10)));
+        let mut s = prod(view, 100 * GIB);
+        press(&mut s, key);
+        let mut dialog = dialog(&s).clone();
+        assert!(!dialog.can_start() && dialog.fields().contains(&PlanField::IgnoreProbe));
+        let newer_evidence = dialog.evidence.clone();
+        dialog.select(PlanField::IgnoreProbe);
+        dialog.change_option(1);
+        assert!(dialog.needs_name() && dialog.plan.options.ignores_liveness_probe);
+        dialog.update_checks(newer_evidence);
+        dialog.make_plan();
+        assert!(dialog.can_start());
+    }
+}

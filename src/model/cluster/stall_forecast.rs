@@ -138,6 +138,11 @@ impl StallForecast {
         !matches!(self.source, ForecastSource::Size | ForecastSource::SlowDisk)
     }
 
+    /// Returns the lower end of the range.
+    pub fn shortest(self) -> Duration {
+        if self.is_measured() { self.time } else { self.time / 2 }
+    }
+
     /// Returns the upper end of the range. A guess can be wrong by a factor of two.
     pub const fn longest(self) -> Duration {
         if self.is_measured() { self.time } else { self.time.saturating_mul(2) }
