@@ -105,7 +105,7 @@ async fn lock_is_respected_after_a_user_was_added_at_the_prompt() {
             test.as_root("put etcdtop/lock other");
         }
         p.keys(&format!("{}\r", test.cluster.short_name()));
-        assert_eq!(p.exit().code(), Some(exit_code), "{}", p.screen());
+        assert_eq!(p.exit().exit_code(), exit_code, "{}", p.screen());
         assert_eq!(test.defragmentations(), "1");
     }
 }

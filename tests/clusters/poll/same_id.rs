@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use etcd_client::Client;
 use etcdtop::model::{ClusterEvidence, Conflict};
-use etcdtop::ops::lock::ClusterLock;
+use etcdtop::ops::lock::{ClusterLock, LockNeed};
 use etcdtop::ops::plan::{DefragOptions, PlanRequest};
 use etcdtop::ops::{AccessMode, confirm};
 use etcdtop::sandbox::SandboxOptions;
@@ -316,7 +316,7 @@ async fn step_is_not_sent_to_member_of_another_cluster_with_the_same_id() {
     let value = east.lock_value(timeout).await.unwrap().unwrap();
     let revision = east.status(timeout).await.unwrap().revision;
     for (connection, is_locked) in [(&east, true), (&west, false)] {
-        assert_eq!(lock.check_connection(connection).await.is_ok(), is_locked);
+        assert_eq!(lock.check_connection(connection, LockNeed::Optional).await.is_ok(), is_locked);
         assert_eq!(connection.had_lock(&value, revision).await.unwrap(), is_locked);
     }
     lock.release().await;
