@@ -3,12 +3,14 @@
 use etcdtop::config::Secret;
 use etcdtop::etcd::{ConnectionOptions, Credentials, Dialer};
 use etcdtop::keys::{KeyReader, WriteWatcher};
-use etcdtop::model::Revision;
+use etcdtop::model::{Endpoint, Revision};
 use etcdtop::sandbox::SandboxOptions;
 use itertools::Itertools;
 use tempfile::NamedTempFile;
 
 use crate::common::certs::TestCerts;
+use crate::common::held_call::HeldCall;
+use crate::common::proxy::{FaultProxy, endpoints_of};
 use crate::common::pty::Pty;
 use crate::common::wait_timeout;
 use crate::common::watch::PollWatch;
@@ -16,6 +18,7 @@ use crate::support::cluster::{TestCluster, test_each_version};
 
 struct JwtCluster {
     cluster: TestCluster,
+    name: String,
     _key: NamedTempFile,
 }
 
@@ -26,10 +29,11 @@ impl JwtCluster {
         let token = format!("--auth-token=jwt,priv-key={},sign-method=HS256", key.path().display());
         let extra_args = vec![token, "--bcrypt-cost=4".into()];
         let cluster = TestCluster::start(SandboxOptions { members: 1, extra_args, ..options }).await;
+        let name = cluster.short_name();
         for line in ["user add root:pw", "user grant-role root root", "auth enable"] {
             cluster.etcdctl(&line.split(' ').collect_vec());
         }
-        Self { cluster, _key: key }
+        Self { cluster, name, _key: key }
     }
 
     fn as_root(&self, line: &str) {
@@ -80,18 +84,25 @@ test_each_version!(call_is_repeated_after_a_change_of_users, check_calls, guard)
 async fn check_watch(version: &str) {
     let options = SandboxOptions { version: Some(version.into()), ..SandboxOptions::default() };
     let test = JwtCluster::start(options).await;
-    let poller = PollWatch::start(&test.access(), &test.cluster.endpoints());
+    let proxies = [FaultProxy::to(test.cluster.endpoints_text().replace("http://", "")).await];
+    let poller = PollWatch::start(&test.access(), &[Endpoint::parse(&endpoints_of(&proxies)).unwrap()]);
     poller.wait_until("a healthy member", |view| view.healthy_voter_count() == 1).await;
     let reader = KeyReader { poll: poller.poll().handle(), dialer: test.dialer() };
     let mut watcher = WriteWatcher::new(reader, b"");
-    test.as_root("user add a:pw");
-    watcher.next_second().await.unwrap();
+    // The watch has its own connection, so the user must be added between its login and its call.
+    let mut call = HeldCall::new(&proxies, "Watch");
+    let add_user = async {
+        call.wait().await;
+        test.as_root("user add a:pw");
+        drop(call);
+    };
+    tokio::join!(watcher.next_second(), add_user).0.unwrap();
     test.as_root("put a b");
     let count = async { while watcher.next_second().await.unwrap().into_report().total.writes() == 0 {} };
     tokio::time::timeout(wait_timeout(), count).await.unwrap();
 }
 
-test_each_version!(watch_starts_after_a_change_of_users, check_watch);
+test_each_version!(watch_starts_after_a_change_of_users, check_watch, guard);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lock_is_respected_after_a_user_was_added_at_the_prompt() {
@@ -104,7 +115,7 @@ async fn lock_is_respected_after_a_user_was_added_at_the_prompt() {
         if is_locked {
             test.as_root("put etcdtop/lock other");
         }
-        p.keys(&format!("{}\r", test.cluster.short_name()));
+        p.keys(&format!("{}\r", test.name));
         assert_eq!(p.exit().exit_code(), exit_code, "{}", p.screen());
         assert_eq!(test.defragmentations(), "1");
     }

@@ -39,9 +39,9 @@ impl LateMoveObstacle {
     /// or no safe move.
     pub const fn reason_to_move_first(self) -> Option<&'static str> {
         match self {
-            Self::Authentication => Some("leases need that with authentication"),
-            Self::OldRelease => Some("leases need that on this etcd version"),
-            Self::NoResponse => Some("leases need that if authentication is on"),
+            Self::Authentication => Some("to protect leases: authentication allows no later move"),
+            Self::OldRelease => Some("to protect leases: this etcd version allows no later move"),
+            Self::NoResponse => Some("to protect leases: authentication may prevent a later move"),
             Self::NoLease | Self::TooFewVoters => None,
         }
     }
@@ -84,8 +84,8 @@ fn describe_leader_rule(plan: &Plan, view: &ClusterView) -> Option<String> {
         Some(true) => "The leader is moved before its defragmentation. A few writes can fail.".into(),
         Some(false) => "The leader is not moved. Short leases can expire during its defragmentation.".into(),
         None => format!(
-            "The leader is moved first if a stall above {} s is expected. Otherwise it can be moved \
-             before or during its stall, so that no lease of a client expires.",
+            "The leader is moved first if a stall above {} s is expected. Otherwise it is moved only \
+             if leases of clients could expire during its stall.",
             LONG_STALL.as_secs()
         ),
     })
