@@ -45,7 +45,7 @@ impl ClusterEvidence {
 }
 
 pub fn raise_probe() -> NextStep {
-    Change::new("raise failureThreshold of etcd's livenessProbe, on one member at a time").measured()
+    Change::new("raise failureThreshold of the livenessProbe on each member in turn, or it kills etcd during the defragmentation").measured()
 }
 
 /// `arguments` are those of etcdtop without the flag, if they are known.

@@ -73,8 +73,7 @@ impl ChangeArgs {
 /// Flags of the commands that defragment.
 #[derive(Args, Debug)]
 pub struct RollingArgs {
-    /// Move the leader before its defragmentation, or never: true or false [default: move it if leases
-    /// can expire]
+    /// Move the leader first, or never [default: only if leases can expire]
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", hide_possible_values = true)]
     pub move_leader: Option<bool>,
     /// Disarm NOSPACE only below this fraction of the quota
@@ -84,7 +83,7 @@ pub struct RollingArgs {
     /// Stop if a defragmentation blocks a member for longer than this
     #[arg(long, value_name = "DURATION", value_hint = ValueHint::Other, value_parser = parse_positive_duration)]
     max_stall: Option<Duration>,
-    /// Defragment although the stall outlasts the liveness probe; the kubelet may kill etcd
+    /// Accept a stall for which the liveness probe may kill etcd
     #[arg(long)]
     ignore_liveness_probe: bool,
 }

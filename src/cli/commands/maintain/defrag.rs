@@ -36,7 +36,7 @@ pub struct DefragArgs {
     #[arg(long, value_name = "EXPR", value_hint = ValueHint::Other, value_parser = DefragRule::parse)]
     #[arg(alias = "defrag-rule")]
     rule: Option<DefragRule>,
-    /// Quota that --rule assumes for members without etcd_server_quota_backend_bytes
+    /// Quota that --rule assumes for members that do not report theirs
     #[arg(long, value_name = "BYTES", value_hint = ValueHint::Other, value_parser = parse_size)]
     #[arg(alias = "etcd-storage-quota-bytes")]
     quota: Option<Bytes>,
