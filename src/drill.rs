@@ -35,7 +35,7 @@ pub struct DrillReport {
 }
 
 /// The restored etcd may need this long to respond, even with an empty db.
-const READY_TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Restores a snapshot into a temporary directory, starts etcd on loopback, compares revision and keys with
 /// the file, and removes everything. Only this process can connect to that etcd. `launcher` is this program,
@@ -76,7 +76,7 @@ pub async fn drill(
     Ok(DrillReport { version, revision: expected.revision, keys: expected.digest.keys })
 }
 
-async fn restore(
+pub(crate) async fn restore(
     snapshot: &Snapshot,
     member: &SandboxMember,
     etcdutl: &Path,
@@ -198,10 +198,11 @@ impl DrillPrograms {
 /// Checks that the directory has space for the restored copy.
 /// The error names another directory if one has the space.
 fn check_space(directory: &Path, size: Bytes) -> Result<(), DrillError> {
+    const PURPOSE: &str = "the drill, with the WAL of its etcd,";
     let needed = Bytes(size.0.saturating_add(RESTORE_WAL_SIZE.0));
-    let Err(reason) = check_free_space(directory, needed) else { return Ok(()) };
+    let Err(reason) = check_free_space(directory, needed, PURPOSE) else { return Ok(()) };
     for other in ["/var/tmp", "/tmp", "/dev/shm"] {
-        if mounts::exists(Path::new(other)) && check_free_space(Path::new(other), needed).is_ok() {
+        if mounts::exists(Path::new(other)) && check_free_space(Path::new(other), needed, PURPOSE).is_ok() {
             return Err(DrillError::SpaceElsewhere(reason, other));
         }
     }
@@ -209,12 +210,16 @@ fn check_space(directory: &Path, size: Bytes) -> Result<(), DrillError> {
 }
 
 /// A live etcd may use the same disk, or the same memory.
-fn check_free_space(directory: &Path, needed: Bytes) -> Result<(), DirectoryError> {
+pub(crate) fn check_free_space(
+    directory: &Path,
+    needed: Bytes,
+    purpose: &'static str,
+) -> Result<(), DirectoryError> {
     let mut space = check_directory(directory)?;
     if is_in_memory(directory) {
         space.free = space.free.min(available_memory().unwrap_or_default());
     }
-    space.check(directory, needed, "the drill, with the WAL of its etcd,")
+    space.check(directory, needed, purpose)
 }
 
 fn available_memory() -> Option<Bytes> {
@@ -288,7 +293,7 @@ impl From<SandboxError> for DrillError {
 }
 
 /// Returns the reason in the last lines of the log.
-fn find_reason(log: &str) -> Option<String> {
+pub(crate) fn find_reason(log: &str) -> Option<String> {
     let line: serde_json::Value = serde_json::from_str(log.lines().next()?).ok()?;
     if !matches!(line["level"].as_str(), Some("fatal" | "panic")) {
         return None;

@@ -45,3 +45,4 @@ pub mod sandbox;
 pub mod snapshot;
 #[cfg(test)]
 pub(crate) mod testing;
+mod wal_replay;

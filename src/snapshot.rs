@@ -15,7 +15,7 @@ pub use bbolt::archive::Archive;
 pub use bbolt::compression::is_compressed;
 pub use bbolt::damage::{Damage, IntegrityCheck, SnapshotError};
 pub use bbolt::file::{Snapshot, TRAILER_SIZE, unpacked_size};
-pub use bbolt::lookup::{applied_index, compact_revision, needed_release};
+pub use bbolt::lookup::{applied_index, cluster_release, compact_revision, needed_release};
 pub use contents::changes::{StoredChange, ValueReader, find_key, visit_changes};
 pub use contents::hash::{KvDigest, kv_digest};
 pub use contents::history::{HistoryComparison, compare_history, newest_revision, sample_writes};
@@ -50,11 +50,12 @@ pub use verify::checks::{
     SnapshotStatus, VerifyDepth, VerifyReport, verify_fast, verify_file, verify_streamed,
 };
 pub use verify::leaf_summaries::{LeafScanner, LeafSummaries};
+pub use wal::append::append_writes;
 pub use wal::put::{PutCondition, WalPut};
 pub use wal::raft_log::{RaftEntry, RaftLog};
 pub use wal::records::WalError;
 pub use wal::tail::WalTail;
-pub use wal::{has_v2_entries_to_replay, read_wal, read_wal_ids};
+pub use wal::{has_v2_entries_to_replay, read_damaged_wal, read_wal, read_wal_ids};
 
 #[cfg(test)]
 mod hostile_tests;

@@ -100,7 +100,7 @@ impl Sandbox {
     }
 
     /// Creates the directory, the certificates and the flags of each member. Starts no member.
-    fn new(options: &SandboxOptions) -> Result<Self, SandboxError> {
+    pub(crate) fn new(options: &SandboxOptions) -> Result<Self, SandboxError> {
         let count = if options.members == 0 { 3 } else { options.members };
         if count > MAX_MEMBERS {
             return Err(SandboxError::TooManyMembers(count));

@@ -1,5 +1,6 @@
 //! Reads and checks the write-ahead log of a member.
 
+pub(super) mod append;
 pub(super) mod put;
 pub(super) mod raft_log;
 pub(super) mod records;
@@ -12,15 +13,26 @@ use std::path::Path;
 use crate::model::host::local_etcd::WalPosition;
 use crate::model::{ClusterId, MemberId, RaftIndex, Term};
 use crate::os::activity::Activity;
-use crate::protobuf::{fields, find_bytes};
+use crate::protobuf::find_bytes;
 use records::{
-    EntryHeader, NORMAL_ENTRY, WalCursor, WalError, WalFileReader, WalRecord, WalSnapshot, wal_paths,
+    EntryHeader, NORMAL_ENTRY, WalCursor, WalError, WalFileReader, WalRecord, WalSnapshot,
+    visit_intact_records, wal_paths,
 };
+use request::can_change_data;
 
 /// Reads all `*.wal` files of a directory, and returns `None` if it has none.
 /// An incomplete last write is no error, because etcd removes it when it starts.
 pub fn read_wal(directory: &Path) -> Result<Option<WalPosition>, WalError> {
     Ok(read_files(directory)?.map(|reader| reader.position))
+}
+
+/// Returns the position that the intact records of a damaged WAL show. The real one can be later.
+pub fn read_damaged_wal(directory: &Path) -> io::Result<WalPosition> {
+    let mut reader = WalReader::new();
+    for path in wal_paths(directory)? {
+        visit_intact_records(&path, |record| reader.add_record(record))?;
+    }
+    Ok(reader.position)
 }
 
 /// Returns the ids of the cluster and of the member.
@@ -78,21 +90,25 @@ impl WalReader {
         let activity = Activity::new("reading the WAL");
         while !(self.stops_at_ids && self.position.member_id.0 != 0) {
             let offset = file.cursor.offset;
-            match file.read_record()? {
-                None => break,
-                Some(WalRecord::Metadata(metadata)) => {
-                    self.position.member_id = MemberId(metadata.member_id);
-                    self.position.cluster_id = ClusterId(metadata.cluster_id);
-                }
-                Some(WalRecord::Entry(header, data)) => self.add_entry(header, data),
-                Some(WalRecord::HardState(state)) => self.position.committed = RaftIndex(state.commit),
-                Some(WalRecord::Snapshot(snapshot)) => self.add_snapshot(snapshot),
-                Some(WalRecord::Checksum) => {}
-            }
+            let Some(record) = file.read_record()? else { break };
+            self.add_record(&record);
             activity.advance(file.cursor.offset - offset);
         }
         self.checksum = file.cursor.checksum;
         Ok(())
+    }
+
+    fn add_record(&mut self, record: &WalRecord<'_>) {
+        match *record {
+            WalRecord::Metadata(metadata) => {
+                self.position.member_id = MemberId(metadata.member_id);
+                self.position.cluster_id = ClusterId(metadata.cluster_id);
+            }
+            WalRecord::Entry(header, data) => self.add_entry(header, data),
+            WalRecord::HardState(state) => self.position.committed = RaftIndex(state.commit),
+            WalRecord::Snapshot(snapshot) => self.add_snapshot(snapshot),
+            WalRecord::Checksum => {}
+        }
     }
 
     /// An entry replaces earlier ones with the same or a higher index.
@@ -129,28 +145,6 @@ impl WalReader {
             position.last_index = RaftIndex(index);
             position.last_write = RaftIndex(index);
         }
-    }
-}
-
-/// Returns false only for entries that surely change no key, lease, user or role.
-/// The entry of a new leader is empty.
-fn can_change_data(entry_kind: u64, request: &[u8]) -> bool {
-    // Fields of `InternalRaftRequest` in `raft_internal.proto`.
-    const HEADER: &[u64] = &[1, 100];
-    const RANGE_AND_ALARM: &[u64] = &[3, 10];
-    const LOGIN_AND_AUTH_READS: &[u64] = &[1012, 1013, 1102, 1106, 1107, 1202];
-    const VERSION_AND_MEMBER_URLS: &[u64] = &[1300, 1301];
-    let harmless = [HEADER, RANGE_AND_ALARM, LOGIN_AND_AUTH_READS, VERSION_AND_MEMBER_URLS];
-    match entry_kind {
-        // Up to 3.5, version and URLs are v2 requests below `/0`. The v2 keys of clients are below `/1`.
-        NORMAL_ENTRY if find_bytes(request, 2) == Some(b"PUT") => {
-            !find_bytes(request, 3).is_some_and(|path| path.starts_with(b"/0/"))
-        }
-        NORMAL_ENTRY => !fields(request)
-            .all(|field| field.is_some_and(|(number, _)| harmless.iter().any(|list| list.contains(&number)))),
-        // Changes of the member list.
-        1 | 2 => false,
-        _ => true,
     }
 }
 
@@ -217,6 +211,46 @@ mod tests {
             files[i][1_000] ^= 1;
             let error = read(&files).unwrap_err();
             assert!(error.starts_with("wrong checksum") && error.ends_with(&format!("{i}.wal")), "{error}");
+        }
+    }
+
+    #[test]
+    fn entries_after_damage_are_counted() {
+        // The first range has the length of the first record, and the second is inside of an entry.
+        for damaged in [0..24, 1_000..1_001] {
+            let [_, mut file] = files();
+            file[damaged].fill(0xff);
+            let directory = tempfile::tempdir().unwrap();
+            fs::write(directory.path().join("0.wal"), file).unwrap();
+            assert!(read_wal(directory.path()).is_err());
+            assert_eq!(read_damaged_wal(directory.path()).unwrap().last_index, RaftIndex(4));
+        }
+    }
+
+    #[test]
+    fn appended_writes_are_committed_without_overwritten_entries_and_old_members() {
+        let (source, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let mut frame = encoder();
+        let put = |key| [bytes_field(4, bytes_field(1, key)), bytes_field(100, "")].concat();
+        let entries =
+            [(0, 5, "applied"), (0, 6, "a"), (0, 7, "old"), (0, 8, "old"), (1, 7, "member"), (0, 8, "b")];
+        let records = entries.map(|(kind, index, key)| {
+            frame(ENTRY, &[varint_field(1, kind), varint_field(3, index), bytes_field(4, put(key))])
+        });
+        fs::write(source.path().join("0.wal"), records.concat()).unwrap();
+        let append = |applied| {
+            let start = encoder()(HARD_STATE, &[varint_field(1, 1), varint_field(3, 3)]);
+            fs::write(target.path().join("0.wal"), start).unwrap();
+            append::append_writes(source.path(), RaftIndex(applied), target.path(), MemberId(9))
+        };
+        assert!(append(3).is_err(), "entry 4 is missing");
+        append(5).unwrap();
+        let mut tail = tail::WalTail::default();
+        tail.read_new(target.path(), &[]).unwrap();
+        assert_eq!((tail.log.last_index(), tail.log.committed()), (RaftIndex(7), RaftIndex(7)));
+        for (index, request) in [(4, put("a")), (5, Vec::new()), (6, put("b"))] {
+            let found = tail.log.entry(RaftIndex(index)).unwrap().request.unwrap();
+            assert_eq!(found.raw(), request::describe_entry(NORMAL_ENTRY, &request));
         }
     }
 

@@ -138,7 +138,7 @@ fn each_cell_is_filled_with_words_of_its_own_kind() {
         for (column, cell) in row.lines().filter_map(|line| line.trim().split_once(": ")) {
             let own: &[&str] = match column {
                 "set_flag" => &["flags", "variables", "arguments", "entries"],
-                "repairs" => &["file", "members", "name", "peer_urls"],
+                "repairs" => &["bump", "file", "members", "name", "peer_urls"],
                 "renew_certificates" => &["certificate"],
                 _ => &[],
             };

@@ -780,6 +780,14 @@ fn must_put_back(evidence: &RepairEvidence, copy: &DataCopy) -> bool {
 
 fn describe_source(evidence: &RepairEvidence, source: &RepairSource) -> String {
     let is_managed = evidence.own.setup.installation.kind.is_managed();
+    if let RepairSource::OwnDb(in_db) = source
+        && evidence.own.entries_to_replay() > 0
+    {
+        let revision = format_revision(*in_db);
+        return format!(
+            "make a new cluster from this host, which loses writes after revision {revision} unless its WAL has them"
+        );
+    }
     let text = match source {
         RepairSource::OwnDb(_) => "make a new cluster from the db of this host".into(),
         RepairSource::Member(name, _) => format!("use the db of {name}"),
@@ -838,7 +846,8 @@ fn recover_step(own: &OwnMember, text: String) -> Change {
     let finds_data_dir = setup.installation.is_active_static_pod()
         || (setup.is_default && setup.installation.kind != InstallationKind::Kubeadm);
     let data_dir = if finds_data_dir { String::new() } else { data_dir_flag(setup) };
-    Change::new(text).by_etcdtop(format!("recover quorum{data_dir}{}", wal_dir_flag(own)))
+    let wal_loss = if matches!(own.data, OwnData::DbOnly(_)) { " --accept-wal-loss" } else { "" };
+    Change::new(text).by_etcdtop(format!("recover quorum{data_dir}{}{wal_loss}", wal_dir_flag(own)))
 }
 
 fn restore_steps(own: &OwnMember, copy: &DataCopy, text: String) -> Change {

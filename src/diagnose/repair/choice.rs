@@ -477,12 +477,22 @@ pub(super) fn best_source(evidence: &RepairEvidence, running: &[RunningPeer<'_>]
         sources.push(RepairSource::OwnDb(revision));
     }
     // Of equal items, `max_by_key` returns the last.
-    if let Some(newest) = sources.into_iter().max_by_key(RepairSource::revision) {
+    if let Some(newest) = sources.into_iter().max_by_key(|source| highest_revision(evidence, source)) {
         return newest;
     }
     match evidence.best_copy() {
         Some(copy) => RepairSource::File(copy.clone()),
         None => RepairSource::Unknown,
+    }
+}
+
+/// Each entry of the WAL can be one more write. A recovery replays them, and then compares again.
+fn highest_revision(evidence: &RepairEvidence, source: &RepairSource) -> Option<Revision> {
+    match source {
+        RepairSource::OwnDb(in_db) => {
+            Some(Revision(in_db.0.saturating_add_unsigned(evidence.own.entries_to_replay())))
+        }
+        _ => source.revision(),
     }
 }
 

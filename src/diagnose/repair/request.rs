@@ -17,7 +17,7 @@
 //!
 //! | | case | result |
 //! |---|---|---|
-//! | 3 | Recovery: the WAL has committed entries that the db lacks. | warns |
+//! | 3 | Recovery: the WAL has entries that the db lacks. The plan replays them. | they count in 4 and 5 |
 //! | 4 | Recovery: a file or a running peer of the same cluster has a higher revision. | **blocks** |
 //! | 5 | Not 4, but another copy is newer, or may be. With 8, it must be newer than that cluster. | warns |
 //! | 6 | A left-out peer runs, and is not apart. | **blocks** |
@@ -42,7 +42,7 @@ use super::copies::{describe_newer, diagnose_on, labels, stopped_container};
 use super::members::stop_etcd_step;
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::NextStep;
-use crate::model::host::repair::{OwnData, OwnRole, Peer, PeerState, RepairEvidence};
+use crate::model::host::repair::{OwnRole, Peer, PeerState, RepairEvidence};
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::quoted_path;
 use crate::model::{Revision, Sentence, UntrustedText, sentence};
@@ -199,7 +199,6 @@ pub fn check_new_cluster(evidence: &RepairEvidence, request: &ClusterRequest<'_>
         return vec![objection];
     }
     let mut objections = Vec::new();
-    objections.extend(check_wal(evidence, request));
     let working = check_working_cluster(evidence, request);
     if let Some(block) = check_recovery_source(evidence, request) {
         objections.push(block);
@@ -401,18 +400,6 @@ fn is_for_other_host(evidence: &RepairEvidence, request: &ClusterRequest<'_>) ->
     let has_url_of_peer =
         evidence.peers.iter().any(|peer| request.member_at(&peer.record.peer_urls) == Some(request.name));
     has_url_of_peer || request.has_name(&own.name)
-}
-
-/// Rule 3. A recovery reads only the db.
-fn check_wal(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> Option<Objection> {
-    let entries = evidence.own.unapplied_entries;
-    if !request.is_recovery || entries == 0 || !matches!(evidence.own.data, OwnData::Good(_)) {
-        return None;
-    }
-    Some(Objection::warn(
-        format!("the WAL has {entries} committed entries that the db lacks"),
-        Change::new("let it run for a minute: it applies the writes among them").only_if("if etcd can start"),
-    ))
 }
 
 /// Rule 4. A recovery takes the newest data. A restore can go back on purpose.

@@ -473,9 +473,18 @@ fn member_that_the_others_wait_for_is_started_or_restored() {
 fn entries_that_only_the_wal_has_are_named() {
     let mut evidence = World { snapshot: Some(31), ..world(&[STOPPED]) }.observe(0);
     evidence.own.unapplied_entries = 20;
-    let warning = objections(&evidence, 0, true, NEWEST).remove(0);
     evidence.own.data = evidence.own.data.rejected();
-    insta::assert_snapshot!(format!("{}: {}\n{}", warning.reason, warning.next, print_advice(&evidence)));
+    insta::assert_snapshot!(print_advice(&evidence));
+}
+
+#[test]
+fn db_with_its_wal_comes_before_a_snapshot_that_may_be_older() {
+    let mut evidence = World { snapshot: Some(31), ..world(&[STOPPED; 3]) }.observe(0);
+    for (entries, is_own) in [(10, false), (11, true)] {
+        evidence.own.unapplied_entries = entries;
+        let Repair::StartOthers { last_resort, .. } = choose_repair(&evidence).repair else { panic!() };
+        assert_eq!(last_resort == RepairSource::OwnDb(Revision(20)), is_own);
+    }
 }
 
 #[test]

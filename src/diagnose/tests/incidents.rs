@@ -74,7 +74,7 @@ fn damaged_member_is_replaced_only_while_the_others_have_a_quorum() {
     assert_eq!(to_start(next(leaderless(0), 1)), ["m1", "m2"], "the db may be older than the member list");
     let mut alone = leaderless(0);
     alone.members[..2].iter_mut().for_each(|m| m.listed = false);
-    assert_eq!(next(alone, 1).commands().last().unwrap(), "etcdtop recover quorum");
+    assert_eq!(next(alone, 1).commands().last().unwrap(), "etcdtop recover quorum --accept-wal-loss");
 }
 
 #[test]

@@ -335,7 +335,7 @@ fn has_new_wal(db: &Snapshot, wal: &Path, reader: &mut DataReader) -> bool {
         && reader.read_wal(wal).is_ok_and(|wal| wal.is_complete && wal.last_index.0 < applied.0 / 2)
 }
 
-/// Returns the number of committed entries of the WAL that the best copy lacks, if it is known.
+/// Returns the number of entries of the WAL that the best copy lacks, if it is known.
 fn entries_after_best_copy(evidence: &RepairEvidence, report: Option<&DataReport>) -> Option<u64> {
     let wal = report?.wal?;
     let copy = evidence.best_copy()?;

@@ -12,8 +12,8 @@ use super::directory::DataDir;
 use super::restore::{RestoreDirectory, RestoreStage, path_of};
 use crate::host::files::{modified_at, read_end};
 use crate::host::settings::static_pods::StaticPods;
-use crate::model::ClusterId;
 use crate::model::host::local_etcd::InterruptedRestore;
+use crate::model::{ClusterId, Revision};
 use crate::os::files;
 
 const FILE: &str = "journal";
@@ -39,6 +39,21 @@ pub struct RestoreStart {
     pub is_recovery: bool,
     /// The id of the new cluster.
     pub cluster_id: Option<ClusterId>,
+    /// Set if the new data also has writes from the old WAL.
+    pub replayed_wal: Option<ReplayedWal>,
+}
+
+/// What a recovery has added to the old db. A resumed run cannot read that from the old db.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct ReplayedWal {
+    /// The hash of the old db, which is a part of the id of the restore.
+    pub db_hash: u32,
+    /// The raft index of the last write in the WAL.
+    pub last_write: u64,
+    pub entries: u64,
+    /// The revision after the replay, before it is raised.
+    pub revision: Revision,
+    pub keys: u64,
 }
 
 impl RestoreDirectory<'_> {

@@ -1,4 +1,4 @@
-//! Finds an etcdutl, and for a restore drill an etcd, that root can run safely.
+//! Finds an etcdutl, and for a restore drill or the replay of a WAL an etcd, that root can run safely.
 //!
 //! The unpacked images of containerd are not searched: each user who can start a pod can put a file named
 //! etcdutl there, and root owns it.
@@ -14,6 +14,7 @@ use std::time::Duration;
 use rustix::process::geteuid;
 use tokio::time::timeout;
 
+use super::binaries::{Binaries, BinariesError};
 use super::child::{self, ChildError, child_command};
 use crate::advice::installation::layout::MANIFEST_DIRECTORY;
 use crate::host::data::directory::DataDir;
@@ -22,7 +23,7 @@ use crate::host::process::procfs::HostProcess;
 use crate::host::settings::manifest::PodManifest;
 use crate::host::settings::reader::SettingsError;
 use crate::host::settings::static_pods::{ETCD, StaticPods};
-use crate::model::version::Release;
+use crate::model::version::{Release, minor_release};
 use crate::os::{PathRule, files, memory_file, mounts, programs};
 
 const CONTAINERD_TIMEOUT: Duration = Duration::from_secs(60);
@@ -52,6 +53,10 @@ pub enum ProgramError {
     NoVersion { label: String },
     #[error("{label} is {release}")]
     WrongRelease { label: String, release: Release },
+    #[error("{label} is {version}")]
+    WrongEtcd { label: String, version: String },
+    #[error(transparent)]
+    Binaries(#[from] BinariesError),
 }
 
 /// An etcdutl of the needed release. `path` is valid until this value is dropped.
@@ -60,6 +65,14 @@ pub struct Etcdutl {
     /// Messages show this text, which has the path and the version.
     pub label: String,
     /// Set if only the running etcd leads to the program. This path ends with that process.
+    pub in_process: Option<PathBuf>,
+    _copy: Option<ProgramCopy>,
+}
+
+/// An etcd of the needed release. Its path is valid until this value is dropped.
+pub struct EtcdProgram {
+    pub binaries: Binaries,
+    /// See [`Etcdutl::in_process`].
     pub in_process: Option<PathBuf>,
     _copy: Option<ProgramCopy>,
 }
@@ -181,6 +194,63 @@ impl Etcdutl {
         }
         self.label = format!("{label} ({release})");
         Ok(self)
+    }
+}
+
+impl EtcdProgram {
+    /// Searches next to the `etcdutl` that the user has named, and then like [`Etcdutl::find`].
+    /// `needed` is a minor release. Without it, any release is accepted, and the cache is not searched.
+    pub async fn find(
+        needed: Option<(u32, u32)>,
+        etcdutl: Option<&Path>,
+        cache: &Path,
+        data: &DataDir,
+        manifest: Option<&PodManifest>,
+        warn: impl Fn(&str),
+    ) -> Result<Self, Vec<ProgramError>> {
+        let mut paths = Vec::new();
+        paths.extend(etcdutl.and_then(|path| std::path::absolute(path.with_file_name("etcd")).ok()));
+        paths.extend(programs::in_path("etcd"));
+        paths.extend(needed.map(|release| Self::cached_path(cache, release)));
+        paths.retain(|path| path.is_absolute() && mounts::exists(path));
+        let installed = paths.into_iter().map(|path| Self::new(path, None, needed));
+        let processes = HostProcess::find(|name| name == "etcd");
+        let copies = processes.iter().filter_map(|p| copy_from_process(&p.directory, data, &["etcd"]));
+        let running = copies.flatten().map(|copy| {
+            let in_process = Some(copy.source.clone());
+            Ok(Self { in_process, ..Self::new(copy.path(), Some(copy), needed)? })
+        });
+        let mut reasons = Vec::new();
+        for candidate in installed.chain(running) {
+            match candidate {
+                Ok(found) => return Ok(found),
+                Err(reason) => reasons.push(reason),
+            }
+        }
+        let Some(manifest) = manifest else { return Err(reasons) };
+        let in_image = match copy_from_image(manifest, &["etcd"], warn).await {
+            Ok(mut found) => Self::new(found[0].path(), found.pop(), needed),
+            Err(reason) => Err(ProgramError::Image(Box::new(reason))),
+        };
+        in_image.map_err(|reason| reasons.into_iter().chain([reason]).collect())
+    }
+
+    /// Returns the file in etcdtop's `cache` that [`Self::find`] tries.
+    pub fn cached_path(cache: &Path, (major, minor): (u32, u32)) -> PathBuf {
+        cache.join(format!("etcd/{major}.{minor}/etcd"))
+    }
+
+    fn new(
+        path: PathBuf,
+        copy: Option<ProgramCopy>,
+        needed: Option<(u32, u32)>,
+    ) -> Result<Self, ProgramError> {
+        let binaries = Binaries::new(path, None)?;
+        if needed.is_some() && minor_release(&binaries.version) != needed {
+            let label = copy.map_or_else(|| binaries.etcd.display().to_string(), |copy| copy.label);
+            return Err(ProgramError::WrongEtcd { label, version: binaries.version });
+        }
+        Ok(Self { binaries, in_process: None, _copy: copy })
     }
 }
 

@@ -5,6 +5,7 @@ use std::process::Command;
 use itertools::Itertools;
 
 use super::parts::LabController;
+use crate::host::binaries::cache_directory;
 use crate::host::child::{self, ChildError, ProcessOutput};
 use crate::lab::actions::MemberSlot;
 use crate::lab::directories::snapshot_directory;
@@ -18,6 +19,7 @@ impl LabController {
         let program = self.cluster.launcher().ok_or(Impossible("the path of etcdtop is unknown"))?;
         let mut command = self.cluster.command(program)?;
         let directory = self.cluster.directory();
+        command.env("ETCDTOP_CACHE", cache_directory());
         command.env("ETCDTOP_LAB", directory);
         command.env("ETCDTOP_SNAPSHOT_DIR", snapshot_directory(directory));
         command.env("ETCDTOP_ENDPOINTS", self.endpoints.iter().join(","));

@@ -319,10 +319,11 @@ impl WalPosition {
         (self.last_snapshot..=self.last_index).contains(&applied)
     }
 
-    /// Returns the number of committed entries after `applied`, up to the last possible write.
+    /// Returns the number of entries after `applied`, up to the last possible write.
+    /// Those above `committed` count too, because etcd acknowledges a write before it stores that index.
     pub fn unapplied_entries(&self, applied: RaftIndex) -> u64 {
         let has_all = self.committed <= self.last_index;
-        applied.behind(if has_all { self.committed.min(self.last_write) } else { self.committed })
+        applied.behind(if has_all { self.last_write } else { self.committed })
     }
 }
 

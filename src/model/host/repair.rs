@@ -102,7 +102,7 @@ pub struct OwnMember {
     pub written_at: Option<Timestamp>,
     /// `false` in a crash loop.
     pub is_running: bool,
-    /// The number of committed entries of the WAL that the db lacks, up to the last write.
+    /// The number of entries of the WAL that the db lacks, up to the last write.
     /// Without a db, those that the best copy lacks.
     pub unapplied_entries: u64,
     /// Whether the db is damaged or absent, and etcd can build it again from the WAL.
@@ -152,6 +152,11 @@ impl OwnMember {
     /// Returns [`Self::label`] as a part of a sentence.
     pub fn named(&self) -> NamedMember {
         NamedMember::from_name(self.label())
+    }
+
+    /// Returns the number of entries that a recovery adds to the db.
+    pub const fn entries_to_replay(&self) -> u64 {
+        if matches!(self.data, OwnData::Good(_)) { self.unapplied_entries } else { 0 }
     }
 
     /// Returns whether a restore, a reset or `recover quorum` has made its data.

@@ -15,6 +15,7 @@ mod next_steps;
 mod old_cluster;
 mod plan;
 mod pod_checks;
+mod preparation;
 mod repair_check;
 mod report;
 mod request;
@@ -22,6 +23,8 @@ mod stop_checks;
 mod survivor;
 mod target;
 mod wal;
+mod wal_recovery;
+mod wal_writes;
 
 pub use check_list::RestoreChecks;
 pub use execution::{RestoreRun, RestoreRunError};

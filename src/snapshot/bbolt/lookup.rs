@@ -100,8 +100,14 @@ pub(crate) fn storage_version(snapshot: &Snapshot) -> String {
 /// A new or upgraded cluster writes its storage version some seconds after its cluster version.
 /// So the higher one counts.
 pub fn needed_release(snapshot: &Snapshot) -> Option<(u32, u32)> {
+    cluster_release(snapshot).filter(|release| *release >= (3, 6))
+}
+
+/// Works like [`needed_release`], also for older releases. `None` if the cluster has not stored its version.
+pub fn cluster_release(snapshot: &Snapshot) -> Option<(u32, u32)> {
     let cluster = value(snapshot, b"cluster", b"clusterVersion").ok().flatten().unwrap_or_default();
-    let cluster = minor_release(&String::from_utf8_lossy(&cluster)).filter(|release| *release >= (3, 6));
+    // A new cluster has the version 3.0 until all members have reported theirs.
+    let cluster = minor_release(&String::from_utf8_lossy(&cluster)).filter(|release| *release > (3, 0));
     cluster.max(minor_release(&storage_version(snapshot)))
 }
 

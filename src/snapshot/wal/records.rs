@@ -127,8 +127,7 @@ impl<'a> WalFileReader<'a> {
             return if offset == 0 { Err(self.damage("no record")) } else { Ok(None) };
         }
         let can_be_incomplete = self.is_last && offset > 0;
-        let length = u64::from_le_bytes(header) & (u64::MAX >> 8);
-        let padding = if header[7] & 0x80 == 0 { 0 } else { u64::from(header[7] & 7) };
+        let (length, padding) = decode_header(header);
         if length + padding > (self.size - offset - 8).min(MAX_RECORD_SIZE) {
             return if can_be_incomplete { Ok(None) } else { Err(self.damage("wrong length")) };
         }
@@ -149,6 +148,34 @@ impl<'a> WalFileReader<'a> {
         let file = self.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         WalError::Damaged { file, offset: self.cursor.offset, problem }
     }
+}
+
+/// Returns the length of the record, and that of its padding.
+fn decode_header(header: [u8; 8]) -> (u64, u64) {
+    let padding = if header[7] & 0x80 == 0 { 0 } else { u64::from(header[7] & 7) };
+    (u64::from_le_bytes(header) & (u64::MAX >> 8), padding)
+}
+
+/// Continues after damage, and visits each record whose checksum follows from that of the record before it.
+pub(super) fn visit_intact_records(path: &Path, mut visit: impl FnMut(&WalRecord<'_>)) -> io::Result<()> {
+    let mut bytes = Vec::new();
+    files::open(path)?.take(2 * MAX_RECORD_SIZE).read_to_end(&mut bytes)?;
+    let mut rest = bytes.as_slice();
+    let mut previous_checksum = 0;
+    while let Some((header, after)) = rest.split_first_chunk() {
+        rest = after;
+        let (length, _) = decode_header(*header);
+        let Some(message) = usize::try_from(length).ok().and_then(|length| rest.get(..length)) else {
+            continue;
+        };
+        let Some(Some((2, WireValue::Varint(checksum)))) = fields(message).nth(1) else { continue };
+        if let Ok((record, _)) = decode(message, previous_checksum) {
+            visit(&record);
+            rest = rest.get(message.len().next_multiple_of(8)..).unwrap_or_default();
+        }
+        previous_checksum = u32::try_from(checksum).unwrap_or_default();
+    }
+    Ok(())
 }
 
 /// Returns the record and its checksum.

@@ -6,7 +6,7 @@ use crate::model::MemberId;
 use crate::protobuf::{WireValue, fields, find_bytes};
 
 /// `raftpb.EntryConfChange`.
-const MEMBER_CHANGE: u64 = 1;
+pub(super) const MEMBER_CHANGE: u64 = 1;
 const MAX_KEY_SIZE: usize = 60;
 const MAX_VALUE_SIZE: usize = 16;
 const UNKNOWN: &str = "unknown request";
@@ -163,4 +163,26 @@ pub(super) fn integer(message: &[u8], wanted: u64) -> u64 {
         }
     }
     0
+}
+
+/// Returns false only for entries that surely change no key, lease, user or role.
+/// The entry of a new leader is empty.
+pub(super) fn can_change_data(entry_kind: u64, request: &[u8]) -> bool {
+    // Fields of `InternalRaftRequest` in `raft_internal.proto`.
+    const HEADER: &[u64] = &[1, 100];
+    const RANGE_AND_ALARM: &[u64] = &[3, 10];
+    const LOGIN_AND_AUTH_READS: &[u64] = &[1012, 1013, 1102, 1106, 1107, 1202];
+    const VERSION_AND_MEMBER_URLS: &[u64] = &[1300, 1301];
+    let harmless = [HEADER, RANGE_AND_ALARM, LOGIN_AND_AUTH_READS, VERSION_AND_MEMBER_URLS];
+    match entry_kind {
+        // Up to 3.5, version and URLs are v2 requests below `/0`. The v2 keys of clients are below `/1`.
+        NORMAL_ENTRY if find_bytes(request, 2) == Some(b"PUT") => {
+            !find_bytes(request, 3).is_some_and(|path| path.starts_with(b"/0/"))
+        }
+        NORMAL_ENTRY => !fields(request)
+            .all(|field| field.is_some_and(|(number, _)| harmless.iter().any(|list| list.contains(&number)))),
+        // Changes of the member list.
+        1 | 2 => false,
+        _ => true,
+    }
 }

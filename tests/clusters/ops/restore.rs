@@ -5,8 +5,10 @@ mod interrupted;
 mod manifests;
 mod new_data;
 mod old_data;
+mod power_cut;
 mod refusals;
 mod single_member;
+mod watchers;
 
 use std::fs;
 use std::fs::Permissions;

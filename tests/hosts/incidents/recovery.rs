@@ -223,6 +223,7 @@ fn old_members_that_return_are_named_on_both_sides() {
     wait_until_healthy(&cluster.hosts[..1]);
     assert!(m1.run("etcdtop diagnose --for 0s").contains("m1 runs with the restored data"));
     put_keys(m1, "key", 8);
+    let recovered = m1.try_run("etcdtop status -o json").json()["revision"].as_i64().unwrap();
 
     restart_after(m2, "");
     wait_for_log(m2, "cluster ID mismatch");
@@ -234,7 +235,8 @@ fn old_members_that_return_are_named_on_both_sides() {
     for host in [m1, m2] {
         let found = diagnose(host).expect("two clusters accept writes", "each cluster, save a snapshot");
         assert!(
-            found.line.contains("m1 at revision 17") && found.line.contains("m2, m3 at revision 9"),
+            found.line.replace(',', "").contains(&format!("m1 at revision {recovered}"))
+                && found.line.contains("m2, m3 at revision 9"),
             "{}",
             found.line
         );

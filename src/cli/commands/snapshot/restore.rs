@@ -147,11 +147,12 @@ pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestore
         etcdutl: args.run.etcdutl.clone(),
         cache: cache_directory(),
         survivor: None,
+        accepts_wal_loss: false,
         installation: all.as_ref().unwrap_or(settings).chosen_installation(),
         connection: all.as_ref().map(|all| all.connection_flags(&all.endpoints.value)).unwrap_or_default(),
         peer_check: PeerCheckOptions::new(all.as_ref().unwrap_or(settings)),
     })?;
-    run_async(check_and_restore(settings, &args.run, &restore))
+    run_async(check_and_restore(settings, &args.run, restore))
 }
 
 fn parse_member(text: &str) -> Result<(String, String)> {

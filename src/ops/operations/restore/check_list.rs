@@ -6,7 +6,6 @@ use crate::advice::change::harmless;
 use crate::advice::copy_table::CopyRow;
 use crate::advice::next_step::NextStep;
 use crate::diagnose::repair::{Objection, ObjectionKind};
-use crate::host::Etcdutl;
 use crate::model::Sentence;
 use crate::ops::plan::CheckResult::{Pass, Warn};
 use crate::ops::plan::conditions::Refusal;
@@ -18,8 +17,6 @@ use crate::snapshot::{SnapshotMetadata, Verification, held_before};
 #[derive(Default)]
 pub struct RestoreChecks {
     pub all: Vec<PreflightCheck>,
-    /// `None` if etcdutl is missing or no longer needed.
-    pub(super) etcdutl: Option<Etcdutl>,
     pub(super) copies: Vec<CopyRow>,
     /// The kind of the objection that blocks the restore.
     pub(super) objection: Option<ObjectionKind>,

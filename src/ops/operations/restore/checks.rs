@@ -16,18 +16,16 @@ use itertools::Itertools;
 
 use super::check_list::RestoreChecks;
 use super::target::MemberRestore;
+use super::wal_writes::WalWrites;
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::NextStep;
-use crate::host::Etcdutl;
 use crate::host::data::restore::RestoreStage;
 use crate::model::text::quoted_path;
-use crate::model::version::Release;
 use crate::snapshot::{Damage, IntegrityCheck, SnapshotMetadata};
 
 impl RestoreChecks {
-    /// Changes nothing, except that it may mount the image of etcd for a moment.
-    /// `warn` reports an image that stays mounted.
-    pub(super) async fn new(restore: &MemberRestore, warn: impl Fn(&str)) -> Self {
+    /// Changes nothing.
+    pub(super) async fn new(restore: &MemberRestore) -> Self {
         let is_recovery = restore.request.is_recovery();
         let mut checks = Self::default();
         if !is_recovery {
@@ -44,8 +42,9 @@ impl RestoreChecks {
             checks.check_snapshot(restore);
         }
         checks.check_static_pods(restore);
-        if restore.stage == RestoreStage::NotPrepared {
-            checks.find_etcdutl(restore, warn).await;
+        if restore.stage == RestoreStage::NotPrepared || matches!(restore.wal_writes, WalWrites::Pending(..))
+        {
+            checks.check_etcdutl(restore);
         }
         if restore.stage < RestoreStage::Replaced {
             checks.check_etcd_is_stopped(restore);
@@ -59,6 +58,7 @@ impl RestoreChecks {
         if restore.stage == RestoreStage::NotPrepared {
             checks.check_space(restore, &restore.data.path, restore.snapshot.size());
         }
+        checks.check_wal_writes(restore);
         checks
     }
 
@@ -155,21 +155,10 @@ impl RestoreChecks {
         }
     }
 
-    async fn find_etcdutl(&mut self, restore: &MemberRestore, warn: impl Fn(&str)) {
-        let needed = oldest_usable_etcdutl(restore);
-        let manifest = match &restore.etcd_pod {
-            Ok(Some(pod)) => Some(&pod.manifest),
-            Ok(None) | Err(_) => restore.moved_manifest.as_ref(),
-        };
-        let found = match &restore.request.etcdutl {
-            Some(path) => Etcdutl::from_named(path, needed).map_err(|reason| vec![reason]),
-            None => Etcdutl::find(needed, &restore.request.cache, &restore.data, manifest, warn).await,
-        };
-        match found {
-            Ok(found) => {
-                self.pass(format!("etcdutl is {}", found.label));
-                self.etcdutl = Some(found);
-            }
+    fn check_etcdutl(&mut self, restore: &MemberRestore) {
+        let needed = restore.oldest_etcdutl(restore.bump().is_some());
+        match &restore.etcdutl {
+            Ok(found) => self.pass(format!("etcdutl is {}", found.label)),
             Err(reasons) => {
                 let mut lines = vec![format!(
                     "etcdutl {needed} or a later patch release must write the new data, and none was found"
@@ -218,14 +207,6 @@ fn advise_first_member(restore: &MemberRestore) -> NextStep {
 fn advise_new_restore(restore: &MemberRestore) -> NextStep {
     Change::new(format!("use --restore-id={} on all hosts", restore.new_id))
         .only_if("to restore the whole cluster again")
-}
-
-/// Files of 3.4 and 3.5 have no storage version, and 3.4 has no etcdutl. 3.5.10 added `--bump-revision`.
-pub(super) fn oldest_usable_etcdutl(restore: &MemberRestore) -> Release {
-    match restore.release.unwrap_or((3, 5)) {
-        (3, 5) if restore.bump().is_some() => Release(3, 5, 10),
-        (major, minor) => Release(major, minor, 0),
-    }
 }
 
 /// etcdutl has this rule (`types.NewURLs`). A printed command has `***` in the place of credentials.

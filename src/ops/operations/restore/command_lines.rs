@@ -33,6 +33,28 @@ impl MemberRestore {
         self.arguments(member, vec![format!("--restore-id={}", self.id)], &self.members)
     }
 
+    /// Returns the arguments that continue this recovery.
+    pub(super) fn recovery_arguments(&self, accepts_wal_loss: bool) -> String {
+        let mut words = vec![format!("recover quorum --data-dir={}", quoted_path(&self.data.path))];
+        if let Some(wal) = &self.request.wal_dir {
+            words.push(format!("--wal-dir={}", quoted_path(&resolve(wal))));
+        }
+        if accepts_wal_loss {
+            words.push("--accept-wal-loss".into());
+        }
+        words.join(" ")
+    }
+
+    /// Returns the arguments of this recovery, with the flag that gives up the WAL.
+    pub(super) fn arguments_without_wal(&self) -> String {
+        let mut words = vec![self.recovery_arguments(true), format!("--name={}", shell_quoted(&self.name))];
+        if self.request.pods.running != Path::new(MANIFEST_DIRECTORY) {
+            words.push(format!("--manifest-dir={}", quoted_path(&self.request.pods.running)));
+        }
+        words.extend(self.request.etcdutl.as_ref().map(|path| format!("--etcdutl={}", quoted_path(path))));
+        words.join(" ")
+    }
+
     /// Returns the command for this host and a new cluster without its first member.
     pub(super) fn command_without_first_member(&self) -> String {
         self.own_command(Vec::new(), &self.members[1..])
@@ -127,6 +149,9 @@ impl MemberRestore {
         }
         if let Some(id) = &request.restore_id {
             words.push(format!("--restore-id={id}"));
+        }
+        if request.accepts_wal_loss {
+            words.push("--accept-wal-loss".into());
         }
         if request.is_raw && !request.is_recovery() {
             words.push("--raw".into());

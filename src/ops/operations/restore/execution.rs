@@ -12,12 +12,12 @@ use super::check_list::RestoreChecks;
 use super::plan::{ConfirmedRestore, RestoreAction};
 use super::survivor::Survivor;
 use super::target::MemberRestore;
+use super::wal_writes::WalWrites;
 use crate::advice::change::Change;
 use crate::config::env;
-use crate::host::data::restore::{RestoreDirectory, resolve};
+use crate::host::data::restore::RestoreDirectory;
 use crate::host::static_pods::{ETCD, MANIFESTS};
-use crate::host::{Etcdutl, RestoreEntry, RestoreStart, child};
-use crate::model::text::quoted_path;
+use crate::host::{RestoreEntry, RestoreStart, child};
 use crate::ops::journal::current_user;
 use crate::ops::plan::conditions::{Refusal, wait};
 use crate::os::programs;
@@ -50,7 +50,7 @@ pub enum RestoreRunError {
     KubeletTimeout(&'static str),
     #[error("etcd runs without the restored data, so no API server was started")]
     OtherData,
-    #[error("the member has applied new writes since the plan was made, so its data was not replaced")]
+    #[error("the member has new writes since the plan was made, so its data was not replaced")]
     NewWrites,
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
@@ -64,7 +64,6 @@ pub struct RestoreRun<'a> {
     /// The steps of the confirmed plan that are not done yet. No other step can run.
     steps: VecDeque<RestoreAction>,
     directory: RestoreDirectory<'a>,
-    etcdutl: Option<Etcdutl>,
     /// Whether the confirmed plan has said that another cluster accepts writes.
     has_quorum_warning: bool,
 }
@@ -79,7 +78,6 @@ impl<'a> RestoreRun<'a> {
                 restore,
                 steps: steps.into(),
                 directory,
-                etcdutl: checks.etcdutl,
                 has_quorum_warning: checks.has_quorum_warning,
             }),
             Err(e) if e.kind() == ErrorKind::WouldBlock => Err(RestoreRunError::Locked),
@@ -129,8 +127,8 @@ impl<'a> RestoreRun<'a> {
             RestoreAction::Replace => {
                 if let Some(survivor) = &request.survivor {
                     // A static pod was still running when its db was copied.
-                    if verify_fast(&Snapshot::open(&survivor.file)?).revision != self.restore.status.revision
-                    {
+                    let revision = verify_fast(&Snapshot::open(&survivor.file)?).revision;
+                    if revision != self.restore.file_revision || self.restore.has_new_wal_writes() {
                         return Err(RestoreRunError::NewWrites);
                     }
                     survivor.create_link(&self.directory)?;
@@ -162,8 +160,8 @@ impl<'a> RestoreRun<'a> {
     }
 
     async fn prepare(&self) -> Result<(), RestoreRunError> {
-        let Self { restore, directory, etcdutl, .. } = self;
-        let etcdutl = etcdutl.as_ref().ok_or(RestoreRunError::NoEtcdutl)?;
+        let Self { restore, directory, .. } = self;
+        let Ok(etcdutl) = &restore.etcdutl else { return Err(RestoreRunError::NoEtcdutl) };
         let partial = directory.unused_name("partial");
         let mut command = child::child_command(Some(&programs::etcdtop()?), &etcdutl.path)?;
         command
@@ -191,13 +189,7 @@ fn start_entry(restore: &MemberRestore) -> RestoreEntry {
         at: Timestamp::now(),
         by: current_user(&env),
         arguments: if restore.request.is_recovery() {
-            let named_wal = restore.request.wal_dir.as_deref();
-            let wal = named_wal.map(|path| format!(" --wal-dir={}", quoted_path(&resolve(path))));
-            format!(
-                "recover quorum --data-dir={}{}",
-                quoted_path(&restore.data.path),
-                wal.unwrap_or_default()
-            )
+            restore.recovery_arguments(restore.request.accepts_wal_loss)
         } else {
             restore.arguments_for(&restore.name)
         },
@@ -207,6 +199,10 @@ fn start_entry(restore: &MemberRestore) -> RestoreEntry {
             .collect(),
         is_recovery: restore.request.is_recovery(),
         cluster_id: Some(restore.cluster_id()),
+        replayed_wal: match restore.wal_writes {
+            WalWrites::Replayed(replayed) => Some(replayed),
+            _ => None,
+        },
     })
 }
 

@@ -11,6 +11,7 @@
 use std::path::{Path, PathBuf};
 
 use itertools::Itertools;
+use jiff::Timestamp;
 
 use super::check_list::RestoreChecks;
 use super::expected_cluster::ExpectedCluster;
@@ -140,15 +141,20 @@ impl GuidedRecovery {
             .iter()
             .flat_map(|m| m.peer_urls.iter().map(move |url| format!("{}={url}", m.name)))
             .join(",");
+        // With the time, a second restore of the same file raises the revision further.
+        let bump = Timestamp::now().as_millisecond().to_string();
         let mut lines = Vec::new();
         for line in *guide {
             if !line.has_placeholder("{name}") || started.is_empty() {
-                lines.push(installation.fill_line(line, &[("file", &file.to_string_lossy())]));
+                lines.push(
+                    installation.fill_line(line, &[("file", &file.to_string_lossy()), ("bump", &bump)]),
+                );
                 continue;
             }
             for m in &started {
                 let urls = m.peer_urls.iter().join(",");
-                let values = [("name", m.name.raw()), ("peer_urls", &urls), ("members", &members)];
+                let values =
+                    [("name", m.name.raw()), ("peer_urls", &urls), ("members", &members), ("bump", &bump)];
                 lines.push(installation.fill_line(line, &values));
             }
         }

@@ -40,7 +40,9 @@ impl MemberRestore {
             None => keep_stopped.then(self.start_in_place()),
         };
         let next = start.then(self.check_result()).then(self.clear_alarms()).then(self.restart_kubernetes());
-        next.then(self.add_others(left_out)).with_flags(&self.connection_after())
+        next.then(self.add_others(left_out))
+            .then(self.restart_watchers())
+            .with_flags(&self.connection_after())
     }
 
     /// Returns the command for the host of another member.
@@ -171,6 +173,13 @@ impl MemberRestore {
                 .then(Change::new("restart controller-manager, scheduler and every kubelet"))
         };
         steps.measured()
+    }
+
+    fn restart_watchers(&self) -> NextStep {
+        if !self.may_lower_revision() {
+            return NextStep::default();
+        }
+        Change::new("restart all clients that watch keys, or they miss writes without an error").measured()
     }
 
     /// With their old data, the members that are left out can get a quorum of their own.

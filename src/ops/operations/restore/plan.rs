@@ -62,14 +62,9 @@ pub struct RestorePlan<'a> {
 }
 
 impl<'a> RestorePlan<'a> {
-    /// Runs the checks. `warn` reports an image of etcd that stays mounted.
-    pub async fn new(
-        restore: &'a MemberRestore,
-        mode: AccessMode,
-        is_dry_run: bool,
-        warn: impl Fn(&str),
-    ) -> Self {
-        let mut checks = RestoreChecks::new(restore, warn).await;
+    /// Runs the checks.
+    pub async fn new(restore: &'a MemberRestore, mode: AccessMode, is_dry_run: bool) -> Self {
+        let mut checks = RestoreChecks::new(restore).await;
         checks.check_read_only(&mode, is_dry_run);
         checks.add_postponed(restore);
         Self { restore, steps: RestoreAction::remaining(restore), checks, is_dry_run }

@@ -92,7 +92,7 @@ impl RestoreChecks {
         }
         // `--yes` confirms no plan with a warning, and must never confirm a recovery.
         if self.first(CheckResult::Warn).is_none() {
-            self.warn("writes that this db does not have are lost for good");
+            self.warn("writes that this member does not have are lost for good");
         }
     }
 
@@ -108,9 +108,14 @@ impl RestoreChecks {
 
 impl MemberRestore {
     pub(super) async fn check_repair(&self) -> RepairCheck {
+        self.check_repair_at(self.status.revision).await
+    }
+
+    /// `revision` is that of the chosen data.
+    pub(super) async fn check_repair_at(&self, revision: Revision) -> RepairCheck {
         let request = ClusterRequest {
             is_recovery: self.request.is_recovery(),
-            revision: self.status.revision.max(Revision(1)),
+            revision: revision.max(Revision(1)),
             name: &self.name,
             members: &self.members,
             former_names: &self.former_names(),

@@ -8,6 +8,7 @@ use serde::{Serialize, Serializer};
 use super::check_list::RestoreChecks;
 use super::plan::RestoreAction;
 use super::target::MemberRestore;
+use super::wal_writes::{WalWrites, count_entries};
 use crate::advice::copy_table::CopyRow;
 use crate::advice::next_step::NextStep;
 use crate::host::static_pods::API_SERVER;
@@ -65,6 +66,8 @@ pub struct RestoreReport {
     #[serde(serialize_with = "serialize_checks")]
     pub checks: Vec<PreflightCheck>,
     pub steps_done: usize,
+    wal_entries_replayed: Option<u64>,
+    wal_entries_lost: Option<u64>,
     /// Empty until the restore is done, like the next fields, because the id of a dry run must not be used.
     restore_id: Option<String>,
     pub revision: Option<Revision>,
@@ -102,6 +105,17 @@ fn serialize_steps<S: Serializer>(next: &NextStep, target: S) -> Result<S::Ok, S
     lines.serialize(target)
 }
 
+fn describe_loss(kept: &str, wal: &WalWrites) -> String {
+    match wal {
+        WalWrites::None => format!("Kept: {kept}. Lost: all later writes."),
+        WalWrites::Pending(_, entries) => {
+            format!("Kept: {kept}, and {}. Lost: all later writes.", count_entries(*entries))
+        }
+        WalWrites::Replayed(_) => format!("Kept: {kept}, from the db and its WAL. Lost: all later writes."),
+        WalWrites::Lost(loss) => format!("Kept: {kept}. Lost: {}, and all later writes.", loss.describe()),
+    }
+}
+
 impl RestoreReport {
     /// Describes the plan, with no step done.
     pub fn new(restore: &MemberRestore, steps: &[RestoreAction], checks: &RestoreChecks) -> Self {
@@ -113,7 +127,7 @@ impl RestoreReport {
                 format!("Kept: revision {revision} with {keys}. Lost if you use it: all later writes."),
                 format!("etcd keeps its data in {}.", member.data.path.display()),
             ],
-            None => vec![format!("Kept: revision {revision} with {keys}. Lost: all later writes.")],
+            None => vec![describe_loss(&format!("revision {revision} with {keys}"), &restore.wal_writes)],
         };
         let replaces_data = restore.untouched_member.is_none() || restore.data.database().exists();
         if replaces_data {
@@ -141,6 +155,12 @@ impl RestoreReport {
             notes.push(format!(
                 "The revision rises by {bump}, which covers --bump-revision. It is marked as compacted."
             ));
+        } else if restore.bump().is_none() {
+            notes.push(
+                "The first host has no etcdutl 3.5.10 or later, so the revision goes back. You must restart \
+                 all clients that watch keys."
+                    .into(),
+            );
         }
         if restore.platform != Platform::Other && survivor.is_none() {
             let manifest = restore.request.pods.read(API_SERVER).ok().flatten();
@@ -158,8 +178,16 @@ impl RestoreReport {
         let steps = steps.iter().map(|step| step.title()).collect();
         let source = restore.request.file.display().to_string();
         let notes = RestoreNotes { loss, remarks: notes, repairs: Vec::new() };
+        let (wal_entries_replayed, wal_entries_lost) = match &restore.wal_writes {
+            WalWrites::None if survivor.is_some_and(|s| !s.is_resumed) => (Some(0), Some(0)),
+            WalWrites::None | WalWrites::Pending(..) => (None, None),
+            WalWrites::Replayed(replayed) => (Some(replayed.entries), Some(0)),
+            WalWrites::Lost(loss) => (Some(0), loss.entries),
+        };
         Self {
             source,
+            wal_entries_replayed,
+            wal_entries_lost,
             details,
             steps,
             by_hand: restore.steps_to_use_copy(),

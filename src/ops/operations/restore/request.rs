@@ -32,6 +32,8 @@ pub struct RestoreRequest {
     pub cache: PathBuf,
     /// Set if `file` is the db of the member itself.
     pub survivor: Option<Survivor>,
+    /// A recovery may use the db alone if the WAL cannot be replayed.
+    pub accepts_wal_loss: bool,
     /// The printed commands reach the restored cluster with these flags.
     pub connection: ConnectionFlags,
     pub peer_check: PeerCheckOptions,
@@ -59,7 +61,7 @@ impl RestoreRequest {
 /// So members with different data or revisions can never form one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RestoreId {
-    /// The time is in milliseconds since 1970. It is also the value of `--bump-revision`.
+    /// The time is in milliseconds since 1970, or later. It is also the value of `--bump-revision`.
     pub(super) started_at: i64,
     /// The checksum covers the snapshot and the members.
     checksum: String,
@@ -86,8 +88,17 @@ impl RestoreId {
         Self { started_at, checksum: hex(&checksum.as_ref()[..6]) }
     }
 
+    /// The mark tells all hosts to raise the revision. Data of Kubernetes needs none: it is always raised.
+    pub(super) fn with_bump_mark(started_at: i64, contents: &str) -> Self {
+        Self::new(started_at, &format!("{contents} bump"))
+    }
+
+    pub(super) fn has_bump_mark(&self, contents: &str) -> bool {
+        *self == Self::with_bump_mark(self.started_at, contents)
+    }
+
     pub(super) fn is_for(&self, contents: &str) -> bool {
-        *self == Self::new(self.started_at, contents)
+        *self == Self::new(self.started_at, contents) || self.has_bump_mark(contents)
     }
 }
 

@@ -12,15 +12,15 @@
 use itertools::Itertools;
 
 use super::check_list::RestoreChecks;
-use super::checks::oldest_usable_etcdutl;
 use super::target::MemberRestore;
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::repair::{Objection, ObjectionKind, TO_ROLL_BACK};
-use crate::host::Etcdutl;
+use crate::host::{EtcdProgram, Etcdutl};
 use crate::model::text::quoted_path;
 use crate::ops::plan::conditions::Refusal;
 use crate::ops::plan::{CheckResult, PreflightCheck};
+use crate::snapshot::cluster_release;
 
 impl RestoreChecks {
     pub(super) fn check_etcd_is_stopped(&mut self, restore: &MemberRestore) {
@@ -58,14 +58,21 @@ impl RestoreChecks {
             return harmless!("use --static-pods");
         }
         let mut next = NextStep::default();
-        let needed = oldest_usable_etcdutl(restore);
-        if let Some(source) = self.etcdutl.as_ref().and_then(|etcdutl| etcdutl.in_process.as_ref()) {
+        let needed = restore.oldest_etcdutl(restore.bump().is_some());
+        if let Some(source) = restore.etcdutl.as_ref().ok().and_then(|etcdutl| etcdutl.in_process.as_ref()) {
             let target = Etcdutl::cached_path(&restore.request.cache, needed);
             next = harmless!("copy etcdutl, which etcdtop finds only while etcd runs").by_shell(format!(
                 "install -D {} {}",
                 quoted_path(source),
                 quoted_path(&target)
             ));
+        }
+        if let Some(source) = &restore.etcd_in_process
+            && let Some(release) = cluster_release(&restore.snapshot)
+        {
+            let target = EtcdProgram::cached_path(&restore.request.cache, release);
+            let command = format!("install -D {} {}", quoted_path(source), quoted_path(&target));
+            next = next.then(harmless!("copy etcd, which must replay the WAL").by_shell(command));
         }
         if restore.members.len() > 1 {
             let check = harmless!(

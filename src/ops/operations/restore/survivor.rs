@@ -2,7 +2,7 @@
 //!
 //! etcd's `--force-new-cluster` keeps the cluster id, so old members that return can disturb the new cluster.
 //! It also acts again at each start until it is removed from the settings.
-//! A restore has neither problem, and raises the revision for Kubernetes.
+//! A restore has neither problem, and raises the revision. `wal_recovery.rs` adds the writes of the WAL.
 //!
 //! This file decides which member of the db belongs to this host. The first of these that is known counts:
 //! 1. the member that has the name and a peer URL of etcd's settings;

@@ -24,18 +24,20 @@ use thiserror::Error;
 
 use super::request::{RestoreId, RestoreRequest};
 use super::wal::{WalSetting, has_data_dir};
+use super::wal_writes::WalWrites;
 use crate::advice::installation::Repairs;
 use crate::host::data::directory::DataDir;
 use crate::host::data::restore::{RestoreStage, resolve};
 use crate::host::static_pods::{ETCD, StaticPods};
 use crate::host::{
-    DataReader, EtcdSettings, EtcdSetup, HostFiles, PodManifest, SettingsError, container_with_data,
-    member_with_other_directory, moved_manifest, stored_setups,
+    DataReader, EtcdSettings, EtcdSetup, Etcdutl, HostFiles, PodManifest, ProgramError, ReplayedWal,
+    SettingsError, container_with_data, member_with_other_directory, moved_manifest, stored_setups,
 };
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::membership::MemberRecord;
 use crate::model::text::{quoted_path, shell_quoted};
-use crate::model::{ClusterId, MemberId, Revision};
+use crate::model::version::Release;
+use crate::model::{ClusterId, MemberId, RaftIndex, Revision};
 use crate::os::{PathRule, is_own_user};
 use crate::snapshot::{
     Damage, IntegrityCheck, Platform, RestoredState, Snapshot, SnapshotError, SnapshotMetadata,
@@ -72,8 +74,8 @@ pub enum RestoreError {
     )]
     WrongPeerUrls { name: String, planned: String },
     #[error(
-        "--bump-revision is not supported for data that is not from Kubernetes: remove it and \
-         --mark-compacted. If your clients need them, use etcdutl"
+        "this restore has started without a higher revision, and all members need the same one: remove \
+         --bump-revision and --mark-compacted"
     )]
     NoBump,
     #[error("--bump-revision is more than the {0} that this restore adds: remove it and --mark-compacted")]
@@ -155,8 +157,22 @@ impl UntouchedMember {
 pub struct MemberRestore {
     pub(super) request: RestoreRequest,
     pub(super) file: PathBuf,
+    /// After a replay of the WAL, this is the copy with its writes.
     pub(super) snapshot: Snapshot,
     pub(super) status: SnapshotStatus,
+    /// The revision of `file`, also after a replay.
+    pub(super) file_revision: Revision,
+    pub(super) wal_writes: WalWrites,
+    /// The last write in the WAL of a recovery, when the plan was made.
+    pub(super) last_wal_write: Option<RaftIndex>,
+    /// What the last recovery on this host has replayed.
+    pub(super) earlier_replay: Option<ReplayedWal>,
+    /// The error has the reason for each program that was not accepted.
+    pub(super) etcdutl: Result<Etcdutl, Vec<ProgramError>>,
+    /// The etcd of the replay, if only the running member leads to it.
+    pub(super) etcd_in_process: Option<PathBuf>,
+    /// The highest known revision of the cluster that is replaced, or 0.
+    pub(super) old_revision: Revision,
     /// The file needs this minor release. It is `None` for 3.5 and older.
     pub(super) release: Option<(u32, u32)>,
     pub(super) metadata: Option<SnapshotMetadata>,
@@ -165,7 +181,7 @@ pub struct MemberRestore {
     pub(super) kubernetes_roots: BTreeSet<Vec<u8>>,
     pub(super) state: RestoredState,
     pub(super) damage: Option<Damage>,
-    compact_revision: Revision,
+    pub(super) compact_revision: Revision,
     /// The snapshot has these members.
     pub(super) former_members: Vec<MemberRecord>,
     /// The names and peer URLs of the new members are sorted by name, and there is at least one member.
@@ -182,6 +198,8 @@ pub struct MemberRestore {
     pub(super) etcd_pod: Result<Option<EtcdPod>, SettingsError>,
     /// The manifest of etcd, if the user has stopped the pod by hand.
     pub(super) moved_manifest: Option<PodManifest>,
+    /// The data and the members, which the checksum of an id covers.
+    pub(super) contents: String,
     pub(super) id: RestoreId,
     /// A restore that starts now would get this id.
     pub(super) new_id: RestoreId,
@@ -192,6 +210,7 @@ pub struct MemberRestore {
 
 impl MemberRestore {
     /// Reads the whole snapshot and changes nothing. Most damage is not an error here: the checks block it.
+    /// [`Self::complete`] must follow.
     pub fn new(request: RestoreRequest) -> Result<Self, RestoreError> {
         let etcd_pod = EtcdPod::read(&request.pods);
         let pod = etcd_pod.as_ref().ok().and_then(Option::as_ref);
@@ -214,8 +233,15 @@ impl MemberRestore {
         let (name, urls) = choose_member(&request, pod, &members)?;
         let initial_cluster = format_members(&members);
 
-        let contents = format!("{} {} {initial_cluster}", report.status.hash, report.status.revision.0);
         let last_id = data.restore_ids().filter_map(|id| RestoreId::parse(&id).ok()).max();
+        let earlier_replay =
+            last_id.as_ref().and_then(|id| data.restore_start(&id.to_string())?.replayed_wal);
+        let hash = match (&request.survivor, earlier_replay) {
+            // The stop of a static pod can change the hash, and a new id would lose the replayed writes.
+            (Some(survivor), Some(replay)) if survivor.is_resumed => replay.db_hash,
+            _ => report.status.hash,
+        };
+        let contents = format!("{hash} {} {initial_cluster}", report.status.revision.0);
         let new_id = new_id_after(last_id.as_ref(), &contents);
         let id = if let Some(named) = &request.restore_id {
             named.clone()
@@ -234,7 +260,15 @@ impl MemberRestore {
         let restore = Self {
             file: request.file.canonicalize()?,
             release: needed_release(&snapshot),
+            file_revision: report.status.revision,
             status: report.status,
+            wal_writes: WalWrites::None,
+            last_wal_write: None,
+            earlier_replay,
+            etcdutl: Err(Vec::new()),
+            etcd_in_process: None,
+            old_revision: Revision(0),
+            contents,
             metadata,
             platform: Platform::from_contents(&inspected),
             kubernetes_roots: inspected.kubernetes_roots,
@@ -272,11 +306,15 @@ impl MemberRestore {
                 planned: self.peer_urls.clone(),
             });
         }
-        // Damage can hide the objects of Kubernetes. The checks report it.
+        // Damage changes the contents that the id is compared with. The checks report it.
         if pasted.bump == 0 || self.damage.is_some() {
             return Ok(());
         }
-        let bump = self.bump().ok_or(RestoreError::NoBump)?;
+        let has_started = self.request.restore_id.is_some() || self.stage == RestoreStage::Prepared;
+        if has_started && self.bump().is_none() {
+            return Err(RestoreError::NoBump);
+        }
+        let bump = self.id.started_at;
         if pasted.bump > bump {
             return Err(RestoreError::SmallerBump(bump));
         }
@@ -364,10 +402,33 @@ impl MemberRestore {
         restored_cluster_id(&self.members, &self.token())
     }
 
-    /// Returns the value of `--bump-revision`. Only Kubernetes needs it: its caches would miss the restore if
-    /// the revision went back.
+    /// Returns the manifest that names the image of etcd.
+    pub(super) const fn manifest(&self) -> Option<&PodManifest> {
+        match &self.etcd_pod {
+            Ok(Some(pod)) => Some(&pod.manifest),
+            Ok(None) | Err(_) => self.moved_manifest.as_ref(),
+        }
+    }
+
+    /// Files of 3.4 and 3.5 have no storage version, and 3.4 has no etcdutl. 3.5.10 added `--bump-revision`.
+    pub(super) fn oldest_etcdutl(&self, with_bump: bool) -> Release {
+        match self.release.unwrap_or((3, 5)) {
+            (3, 5) if with_bump => Release(3, 5, 10),
+            (major, minor) => Release(major, minor, 0),
+        }
+    }
+
+    /// Returns the value of `--bump-revision`. See `preparation.rs`.
     pub(super) fn bump(&self) -> Option<i64> {
-        if self.platform == Platform::Other { None } else { Some(self.id.started_at) }
+        if self.platform == Platform::Other && !self.id.has_bump_mark(&self.contents) {
+            return None;
+        }
+        Some(self.id.started_at)
+    }
+
+    /// Returns whether a watcher may wait for a revision that the new cluster has not reached.
+    pub(super) fn may_lower_revision(&self) -> bool {
+        self.bump().is_none() || self.revision() < self.old_revision
     }
 
     /// Returns the newest revision in the restored database.

@@ -3,14 +3,13 @@
 use super::single_member::SingleMember;
 use super::{ALONE, RestoreHost};
 use crate::common::run::{json, run_with};
-use crate::support::restore_hosts::NAMESPACE;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_usual_flags_restore_a_member() {
     let mut member = SingleMember::newest().await;
-    member.put(NAMESPACE, "saved");
+    member.put("key", "saved");
     member.save("prod.db");
-    member.put(NAMESPACE, "later");
+    member.put("key", "later");
     member.stop();
     let url = &member.cluster.members()[0].peer_url;
     let (report, _) = member.restore(&format!(
@@ -22,20 +21,7 @@ async fn all_usual_flags_restore_a_member() {
     assert!(report["revision"].as_i64().unwrap() > 1_000_000_000, "{report}");
     member.restart().await;
     assert!(member.has_restored_data(&report));
-    assert_eq!(member.get(NAMESPACE), "saved");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn bump_without_kubernetes_is_wrong_usage_and_its_advice_works() {
-    let mut member = SingleMember::newest().await;
-    member.put("key", "saved");
-    member.save("prod.db");
-    member.stop();
-    let flags = format!("{} --confirm=m1 --bump-revision=1000 --mark-compacted", member.flags);
-    member.host.expect(&flags, 2, "not from Kubernetes");
-    assert!(!member.host.path("has-run").exists());
-    let (report, _) = member.restore("--confirm=m1");
-    assert_eq!(report["revision"], 2);
+    assert_eq!(member.get("key"), "saved");
 }
 
 #[test]

@@ -184,6 +184,7 @@ async fn each_distribution_is_referred_to_its_manual_unless_the_directory_is_new
             member.host.expect(&flags, 0, "--replicas=0");
             let url = &member.cluster.members()[0].peer_url;
             member.host.expect(&flags, 0, &format!("--name=m1 --initial-advertise-peer-urls={url} "));
+            member.host.expect(&flags, 0, "--mark-compacted");
             for flag in ["--static-pods", "--raw", "--skip-hash-check"] {
                 member.host.expect(&format!("{flags} {flag}"), 2, &format!("{flag} does not work"));
             }
@@ -211,7 +212,7 @@ async fn guided_restore_of_a_stateful_set_accepts_only_the_data_of_the_snapshot(
     member.stop();
     member.restore("--confirm=m1");
     member.restart().await;
-    guide.wait("the new cluster has a leader, and revision 2");
+    guide.wait("the new cluster has a leader");
     assert!(guide.exit().success());
 
     // The user forgets the restore, so the member starts an empty cluster.

@@ -30,6 +30,9 @@ pub struct QuorumArgs {
     /// The member of this host [default: from its WAL, or from the settings of etcd]
     #[arg(long, value_name = "NAME", value_hint = ValueHint::Other)]
     name: Option<String>,
+    /// If the WAL cannot be replayed, use the db alone, and lose the writes that only the WAL has
+    #[arg(long)]
+    accept_wal_loss: bool,
     #[command(flatten)]
     run: RestoreRunArgs,
 }
@@ -80,9 +83,10 @@ pub(super) fn run(settings: &Settings, args: &QuorumArgs) -> Result<Exit> {
         etcdutl: args.run.etcdutl.clone(),
         cache: cache_directory(),
         survivor: Some(survivor),
+        accepts_wal_loss: args.accept_wal_loss,
         installation: settings.chosen_installation(),
         connection: settings.connection_flags(&settings.endpoints.value),
         peer_check: PeerCheckOptions::new(settings),
     })?;
-    run_async(check_and_restore(settings, &args.run, &restore))
+    run_async(check_and_restore(settings, &args.run, restore))
 }

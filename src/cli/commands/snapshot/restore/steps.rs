@@ -60,13 +60,14 @@ impl RestoreRunArgs {
 pub async fn check_and_restore(
     settings: &Settings,
     args: &RestoreRunArgs,
-    restore: &MemberRestore,
+    mut restore: MemberRestore,
 ) -> Result<Exit> {
+    Box::pin(restore.complete(|text| print_warning(text))).await;
+    let restore = &restore;
     if let Some(progress) = restore.earlier_progress() {
         print_row(Tone::Note, "note", format!("an earlier run has not finished: {progress}"));
     }
-    let warn = |text: &str| print_warning(text);
-    let plan = RestorePlan::new(restore, access_mode(settings), args.dry_run, warn).await;
+    let plan = RestorePlan::new(restore, access_mode(settings), args.dry_run).await;
     let steps = plan.steps().to_vec();
     let mut report = RestoreReport::new(restore, &steps, plan.checks());
     let text = format_plan(&report, args.plan_form(), args.explain);

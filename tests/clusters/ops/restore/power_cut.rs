@@ -1,0 +1,277 @@
+//! `recover quorum` keeps the writes that only the WAL has. The members commit their db only for a snapshot.
+
+use std::fs;
+use std::path::PathBuf;
+
+use etcd_client::{AlarmAction, AlarmType, Client, PutOptions};
+use etcdtop::sandbox::SandboxOptions;
+use etcdtop::snapshot::{Snapshot, cluster_release};
+use serde_json::Value;
+
+use super::single_member::SingleMember;
+use super::{POD, RestoreHost, retry};
+use crate::common::process::{install, is_alive};
+use crate::common::run::{RunOutput, json, run_with};
+use crate::common::{clean_command, wait_for, wait_timeout};
+use crate::support::cluster::{NEWEST, TestCluster, binaries, test_each_version};
+use crate::support::restore_hosts::NAMESPACE;
+
+const NO_COMMITS: &str = "--backend-batch-interval=1h";
+const WRITES: i64 = 20;
+
+impl RestoreHost {
+    /// `before_start` is a shell command. The log of the private etcd is in `private.log`.
+    fn install_etcd(&self, version: &str, before_start: &str) {
+        let script = format!(
+            "#!/bin/sh\n[ $1 = --version ] && exec '{0}' $1\n{before_start}\nexec '{0}' \"$@\" 2>'{1}'\n",
+            binaries(version).etcd.display(),
+            self.path("private.log").display()
+        );
+        fs::write(self.path("script"), script).unwrap();
+        install(&self.path("script"), &self.path("bin/etcd"));
+    }
+
+    /// Runs the arguments of etcdtop with `--confirm=m1 -o json`.
+    #[track_caller]
+    fn confirm(&self, arguments: &str, code: i32) -> RunOutput {
+        let line = format!("{arguments} --confirm=m1 -o json").replace('@', self.0.path().to_str().unwrap());
+        let args: Vec<_> = line.split_whitespace().collect();
+        let output = self.with_command("", |_, env| run_with(&args, env));
+        assert_eq!(output.code, code, "{}", output.all());
+        output
+    }
+}
+
+fn data_of(cluster: &TestCluster) -> PathBuf {
+    cluster.directory().join("m1")
+}
+
+fn recover(cluster: &TestCluster) -> String {
+    format!("recover quorum --data-dir={} --manifest-dir=@/manifests", data_of(cluster).display())
+}
+
+/// Returns the revision of a recovery before it was raised.
+fn kept_revision(report: &Value) -> i64 {
+    let (bump, _) = report["restore_id"].as_str().unwrap().split_once('-').unwrap();
+    report["revision"].as_i64().unwrap() - bump.parse::<i64>().unwrap()
+}
+
+/// Writes revision 2, and commits the db of m1 with the version of its cluster.
+async fn commit_db(cluster: &TestCluster, host: &RestoreHost) -> Client {
+    let endpoint = cluster.members()[0].client.raw();
+    let mut client = Client::connect([endpoint], None).await.unwrap();
+    client.put(NAMESPACE, "value", None).await.unwrap();
+    let file = host.path("before.db");
+    wait_for("the version of the cluster", || {
+        let _ = fs::remove_file(&file);
+        let mut etcdctl = clean_command(&cluster.binaries().etcdctl);
+        etcdctl.args(["--endpoints", endpoint, "snapshot", "save"]).arg(&file).output().unwrap();
+        cluster_release(&Snapshot::open(&file).ok()?)
+    });
+    client
+}
+
+async fn put_keys(client: &mut Client) {
+    for number in 0..WRITES {
+        client.put(format!("new/{number}"), format!("value-{number}"), None).await.unwrap();
+    }
+}
+
+fn count_keys(cluster: &TestCluster, flags: &[&str]) -> i64 {
+    let keys = retry(cluster, &[&["get", "new/", "--prefix", "--keys-only"], flags].concat());
+    keys.split_whitespace().count().try_into().unwrap()
+}
+
+/// Returns a member that was killed with revision 2 in its db, and `WRITES` later puts in its WAL.
+async fn killed_member() -> SingleMember {
+    let mut member = SingleMember::start(NEWEST, &[NO_COMMITS]).await;
+    put_keys(&mut commit_db(&member.cluster, &member.host).await).await;
+    member.cluster.kill(0);
+    member
+}
+
+/// Returns the arguments of the last command in a refusal.
+fn last_command(refusal: &RunOutput) -> &str {
+    refusal.err.lines().filter_map(|line| line.trim().strip_prefix("etcdtop ")).next_back().unwrap()
+}
+
+async fn recover_after_power_cut(version: &str) {
+    let host = RestoreHost::new();
+    host.install_etcdutl(version, "");
+    host.install_etcd(version, "");
+    let (version, extra_args) = (Some(version.into()), vec![NO_COMMITS.into()]);
+    let mut cluster =
+        TestCluster::start(SandboxOptions { version, extra_args, ..SandboxOptions::default() }).await;
+    let mut client = commit_db(&cluster, &host).await;
+    let lease = client.lease_grant(60, None).await.unwrap().id();
+    client.put("leased", "value", Some(PutOptions::new().with_lease(lease))).await.unwrap();
+    put_keys(&mut client).await;
+    (0..3).for_each(|member| cluster.kill(member));
+
+    let report = json(&host.confirm(&recover(&cluster), 0));
+    assert_eq!(kept_revision(&report), 3 + WRITES);
+    assert!(report["wal_entries_replayed"].as_i64() > Some(WRITES) && report["wal_entries_lost"] == 0);
+    // etcd logs the URL of each peer before it connects to it.
+    let log = fs::read_to_string(host.path("private.log")).unwrap();
+    assert!(log.contains("remote-peer-urls"), "{log}");
+    assert!(!cluster.members().iter().any(|m| log.contains(&m.peer_url)), "{log}");
+
+    cluster.restart(0).unwrap();
+    cluster.wait_ready(wait_timeout()).await.unwrap();
+    assert_eq!(count_keys(&cluster, &[]), WRITES);
+    let left = retry(&cluster, &["lease", "timetolive", &format!("{lease:x}"), "--keys", "-w", "json"]);
+    let left: Value = serde_json::from_str(&left).unwrap();
+    assert!(left["granted-ttl"] == 60 && left["keys"].as_array().unwrap().len() == 1, "{left}");
+}
+
+test_each_version!(all_acknowledged_writes_are_kept, recover_after_power_cut, guard);
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
+async fn no_lease_expires_during_a_slow_replay() {
+    let mut member = SingleMember::start(NEWEST, &[NO_COMMITS]).await;
+    let mut client = commit_db(&member.cluster, &member.host).await;
+    let lease = client.lease_grant(3, None).await.unwrap().id();
+    client.put("leased", "value", Some(PutOptions::new().with_lease(lease))).await.unwrap();
+    member.cluster.kill(0);
+    member.host.install_etcd(NEWEST, "(kill -STOP $PPID; /bin/sleep 7; kill -CONT $PPID) &");
+    assert_eq!(kept_revision(&json(&member.host.confirm(&recover(&member.cluster), 0))), 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn separate_wal_is_replayed_with_its_users_and_alarms() {
+    let mut member = SingleMember::start(NEWEST, &[NO_COMMITS, "--wal-dir=@/wal"]).await;
+    member.host.install_etcd(NEWEST, "");
+    let mut client = commit_db(&member.cluster, &member.host).await;
+    member.cluster.etcdctl(&["user", "add", "root:secret"]);
+    member.cluster.etcdctl(&["auth", "enable"]);
+    let root = etcd_client::ConnectOptions::new().with_user("root", "secret");
+    assert!(client.put("new/denied", "", None).await.is_err());
+    client = Client::connect([member.cluster.endpoints_text()], Some(root)).await.unwrap();
+    put_keys(&mut client).await;
+    client.alarm(AlarmAction::Activate, AlarmType::Nospace, None).await.unwrap();
+    assert!(client.put("new/refused", "", None).await.is_err());
+    member.cluster.kill(0);
+
+    let unnamed = member.host.confirm(&recover(&member.cluster), 3);
+    assert!(!unnamed.err.contains("--accept-wal-loss"), "{}", unnamed.err);
+    let report = json(&member.host.confirm(&format!("{} --wal-dir=@/wal", recover(&member.cluster)), 0));
+    assert!(report["wal_entries_replayed"].as_i64() >= Some(WRITES), "{report}");
+    assert!(report["next"].to_string().contains("recover nospace"), "{report}");
+    member.restart().await;
+    assert_eq!(count_keys(&member.cluster, &["--user=root:secret"]), WRITES);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_without_a_working_etcd_counts_the_loss_and_needs_its_flag() {
+    let mut member = killed_member().await;
+    let (host, command) = (&member.host, recover(&member.cluster));
+    let refusal = host.confirm(&command, 3);
+    assert_eq!(json(&refusal)["wal_entries_lost"], WRITES);
+    host.install_etcd(NEWEST, "exit 1");
+    assert_eq!(json(&host.confirm(&command, 3))["wal_entries_lost"], WRITES);
+    assert_eq!(fs::read_dir(data_of(&member.cluster)).unwrap().count(), 1, "only member");
+
+    // The flag gives up only a WAL that cannot be replayed.
+    fs::remove_file(host.path("bin/etcd")).unwrap();
+    let copy = host.path(&format!("etcd/{NEWEST}/etcd"));
+    assert!(refusal.err.contains(copy.to_str().unwrap()), "{}", refusal.err);
+    fs::create_dir_all(copy.parent().unwrap()).unwrap();
+    install(&binaries(NEWEST).etcd, &copy);
+    let plan = json(&host.confirm(&format!("{} --dry-run", last_command(&refusal)), 0));
+    assert!(plan["wal_entries_replayed"] == WRITES && plan["wal_entries_lost"] == 0, "{plan}");
+
+    fs::remove_file(copy).unwrap();
+    assert_eq!(kept_revision(&json(&host.confirm(last_command(&refusal), 0))), 2);
+    member.restart().await;
+    assert_eq!((member.get(NAMESPACE).as_str(), count_keys(&member.cluster, &[])), ("value", 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_with_a_damaged_wal_counts_the_loss_and_needs_its_flag() {
+    let member = killed_member().await;
+    member.host.install_etcd(NEWEST, "");
+    let file = data_of(&member.cluster).join("member/wal/0000000000000000-0000000000000000.wal");
+    let mut bytes = fs::read(&file).unwrap();
+    let at = memchr::memmem::find(&bytes, b"value-5").unwrap();
+    bytes[at] ^= 1;
+    fs::write(&file, bytes).unwrap();
+    let refusal = member.host.confirm(&recover(&member.cluster), 3);
+    assert_eq!(json(&refusal)["wal_entries_lost"], WRITES);
+    assert_eq!(kept_revision(&json(&member.host.confirm(last_command(&refusal), 0))), 2);
+}
+
+/// A script plays containerd's ctr.
+#[tokio::test(flavor = "multi_thread")]
+async fn static_pod_replays_with_the_etcd_of_its_image() {
+    let member = killed_member().await;
+    let host = &member.host;
+    let script = format!(
+        "#!/bin/sh\nPATH=/usr/bin:/bin; umask 022\n[ $3 = unmount ] && exec rm -r \"${{5:?}}/usr\"\n\
+         install -D '{}' \"$5/usr/local/bin/etcd\"\n",
+        binaries(NEWEST).etcd.display()
+    );
+    fs::write(host.path("script"), script).unwrap();
+    install(&host.path("script"), &host.path("bin/ctr"));
+    let manifest = POD.replace("HOST_PATH", data_of(&member.cluster).to_str().unwrap());
+    fs::write(host.path("manifests/etcd.yaml"), manifest).unwrap();
+    fs::write(host.path("manifests/kube-apiserver.yaml"), "spec: {containers: [args: []]}").unwrap();
+    let plan = json(&host.confirm(&format!("{} --dry-run", recover(&member.cluster)), 0));
+    assert_eq!(plan["wal_entries_replayed"], WRITES);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn complete_db_needs_no_etcd_and_no_flag() {
+    let mut member = SingleMember::newest().await;
+    member.put("key", "value");
+    member.stop();
+    let report = json(&member.host.confirm(&recover(&member.cluster), 0));
+    assert_eq!((kept_revision(&report), &report["wal_entries_lost"]), (2, &0.into()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshot_that_is_newer_than_the_db_alone_does_not_replace_the_wal() {
+    let mut member = SingleMember::start(NEWEST, &[NO_COMMITS]).await;
+    member.host.install_etcd(NEWEST, "");
+    let db = data_of(&member.cluster).join("member/snap/db");
+    let mut client = commit_db(&member.cluster, &member.host).await;
+    let old = fs::read(&db).unwrap();
+    put_keys(&mut client).await;
+    fs::create_dir(member.host.path("backups")).unwrap();
+    member.save("backups/newer.db");
+    client.put("last", "value", None).await.unwrap();
+    member.cluster.kill(0);
+    fs::write(&db, old).unwrap();
+    let command = format!("{} --snapshot-dir=@/backups", recover(&member.cluster));
+    let report = json(&member.host.confirm(&command, 0));
+    assert!(report["copies"].as_array().unwrap().iter().any(|row| row["revision"] == 2 + WRITES), "{report}");
+    assert_eq!(kept_revision(&report), 3 + WRITES);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
+async fn interrupted_recovery_keeps_the_writes_and_leaves_no_copy() {
+    let mut member = killed_member().await;
+    let (host, command) = (&member.host, recover(&member.cluster));
+    host.install_etcd(NEWEST, &format!("echo $$ $2 >'{}'; kill -INT $PPID", host.path("private").display()));
+    host.confirm(&command, -1);
+    let private = fs::read_to_string(host.path("private")).unwrap();
+    let (pid, directory) = private.trim().split_once(" --data-dir=").unwrap();
+    wait_for("the end of the private etcd", || {
+        let is_left = is_alive(pid.parse().unwrap()) || fs::exists(directory).unwrap();
+        (!is_left).then_some(())
+    });
+
+    // The state after a kill between the swap and the result. No etcd is left for a second replay.
+    host.install_etcd(NEWEST, "");
+    let first = json(&host.confirm(&command, 0));
+    let directory = PathBuf::from(first["old_data"].as_str().unwrap());
+    fs::remove_file(directory.join("finished")).unwrap();
+    fs::hard_link(directory.join("old-1/snap/db"), data_of(&member.cluster).join("recover-quorum.db"))
+        .unwrap();
+    fs::remove_file(host.path("bin/etcd")).unwrap();
+    let resumed = json(&host.confirm(&command, 0));
+    assert_eq!((&resumed["restore_id"], kept_revision(&resumed)), (&first["restore_id"], 2 + WRITES));
+    member.restart().await;
+    assert_eq!(count_keys(&member.cluster, &[]), WRITES);
+}

@@ -1,0 +1,106 @@
+//! A watcher notices a restore of data that is not of Kubernetes.
+
+use std::fs;
+
+use etcd_client::{Client, WatchOptions};
+use serde_json::Value;
+
+use super::single_member::SingleMember;
+use super::{RestoreHost, etcdutl};
+use crate::common::process::install;
+use crate::common::run::json;
+use crate::common::wait_timeout;
+use crate::support::cluster::test_each_version;
+
+fn revision(report: &Value) -> i64 {
+    report["revision"].as_i64().unwrap()
+}
+
+fn restarts_watchers(report: &Value) -> bool {
+    report["next"].as_array().unwrap().last().unwrap().as_str().unwrap().contains("watch")
+}
+
+async fn restore_under_a_watcher(version: &str) {
+    let mut member = SingleMember::start(version, &[]).await;
+    member.put("key", "saved");
+    member.save("prod.db");
+    member.put("key", "seen by the watcher at revision 3");
+    member.stop();
+    let (report, _) = member.restore("--confirm=m1");
+    assert!(!restarts_watchers(&report), "{report}");
+    member.restart().await;
+    assert_eq!(member.get("key"), "saved");
+    let mut client = Client::connect([member.cluster.endpoints_text()], None).await.unwrap();
+    let mut stream = client.watch("key", Some(WatchOptions::new().with_start_revision(4))).await.unwrap();
+    assert!(stream.message().await.unwrap().unwrap().created());
+    let end = tokio::time::timeout(wait_timeout(), stream.message()).await.unwrap().unwrap().unwrap();
+    assert!(end.canceled() && end.compact_revision() == revision(&report), "{end:?}");
+}
+
+test_each_version!(old_watch_is_cancelled, restore_under_a_watcher);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn revision_rises_also_with_a_snapshot_from_before_two_restores() {
+    let mut member = SingleMember::newest().await;
+    member.save("empty.db");
+    let mut last = 1;
+    for file in ["empty.db", "last.db", "empty.db"] {
+        member.put("key", "later");
+        member.stop();
+        fs::copy(member.host.path(file), member.host.path("prod.db")).unwrap();
+        let (report, _) = member.restore("--confirm=m1");
+        assert!(revision(&report) > last + 1, "{last}: {report}");
+        last = revision(&report);
+        member.restart().await;
+        assert!(member.has_restored_data(&report));
+    }
+}
+
+/// A script plays etcdutl 3.5.9, which lacks `--bump-revision`.
+fn install_old_etcdutl(host: &RestoreHost) {
+    let script = format!(
+        "#!/bin/sh\ncase \"$*\" in\nversion) echo etcdutl version: 3.5.9;;\n*--bump-revision*) exit 1;;\n\
+         *) exec '{}' \"$@\";;\nesac\n",
+        etcdutl("3.5").display()
+    );
+    fs::write(host.path("script"), script).unwrap();
+    install(&host.path("script"), &host.path("bin/etcdutl"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: older etcd"]
+async fn first_host_decides_for_all_members_whether_the_revision_rises() {
+    let mut member = SingleMember::start("3.5", &[]).await;
+    member.put("key", "saved");
+    member.stop();
+    let new_host = |is_old: bool| {
+        let host = RestoreHost::new();
+        fs::copy(member.host.path("last.db"), host.path("prod.db")).unwrap();
+        if is_old {
+            install_old_etcdutl(&host)
+        } else {
+            host.install_etcdutl("3.5", "")
+        }
+        host
+    };
+    let restore = |host: &RestoreHost, name: &str, flags: &str, code| {
+        let members = "m1=http://127.0.0.1:1,m2=http://127.0.0.1:2";
+        let all =
+            format!("--data-dir=@/data --initial-cluster={members} --name={name} --confirm={name} {flags}");
+        json(&host.expect(&format!("{all} -o json"), code, ""))
+    };
+    let id = |report: &Value| format!("--restore-id={}", report["restore_id"].as_str().unwrap());
+
+    restore(&new_host(true), "m1", "--bump-revision=1000 --mark-compacted", 3);
+    let kept = restore(&new_host(true), "m1", "", 0);
+    for report in [&kept, &restore(&new_host(false), "m2", &id(&kept), 0)] {
+        assert!(revision(report) == 2 && restarts_watchers(report), "{report}");
+    }
+
+    let raised = restore(&new_host(false), "m1", "", 0);
+    let second = new_host(true);
+    restore(&second, "m2", &id(&raised), 3);
+    second.install_etcdutl("3.5", "");
+    let report = restore(&second, "m2", &id(&raised), 0);
+    assert!(revision(&report) == revision(&raised) && revision(&report) > 1_000_000_000, "{report}");
+}
