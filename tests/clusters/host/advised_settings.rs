@@ -215,7 +215,7 @@ impl Etcd {
         match effect {
             Effect::Field(name, value) => assert_eq!(self.field(name), *value, "{name} as {form:?}"),
             Effect::Logged(message, text) => {
-                assert!(self.log_line(message).contains(text), "{text} as {form:?}")
+                assert!(self.log_line(message).contains(text), "{text} as {form:?}");
             }
             Effect::Metric(text) => assert!(self.metrics().contains(text), "{text} as {form:?}"),
             Effect::IsRead => {}
