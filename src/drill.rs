@@ -12,7 +12,9 @@ use crate::etcd::{Connection, EtcdError};
 use crate::host::binaries::{Binaries, BinariesError, TESTED_VERSIONS, searched_places};
 use crate::host::child::{self, ChildError};
 use crate::host::{ProgramCopy, ProgramError, static_pod_programs};
+use crate::model::keys::revisions::format_revision;
 use crate::model::text::printable;
+use crate::model::units::quantity;
 use crate::model::version::minor_release;
 use crate::model::{Bytes, Revision};
 use crate::os::activity::Activity;
@@ -32,6 +34,15 @@ pub struct DrillReport {
     pub revision: Revision,
     /// The restored etcd and the file both have this many keys, with the same hash.
     pub keys: u64,
+}
+
+impl std::fmt::Display for DrillReport {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { version, revision, keys } = self;
+        let revision = format_revision(*revision);
+        let keys = quantity(*keys, "key");
+        write!(f, "etcd {version} started from it, with revision {revision}, {keys} and the same hash")
+    }
 }
 
 /// The restored etcd may need this long to respond, even with an empty db.
@@ -276,6 +287,25 @@ pub enum UnusableEtcd {
 }
 
 impl DrillError {
+    /// Returns false if the reason is known to be elsewhere, such as a missing program on this host.
+    pub(crate) const fn may_be_fault_of_file(&self) -> bool {
+        match self {
+            Self::DataDiffers { .. }
+            | Self::Unreadable(_)
+            | Self::Restore(_)
+            | Self::NotStarted { .. }
+            | Self::NoResponse(_) => true,
+            Self::NoPrograms { .. }
+            | Self::SpaceElsewhere(..)
+            | Self::NoSpace(_)
+            | Self::HungDirectory(_)
+            | Self::Internal(_)
+            | Self::UntrustedEtcdutl(_)
+            | Self::LeasesExpired
+            | Self::Sandbox(_) => false,
+        }
+    }
+
     const fn data_differs(what: &'static str, expected: String, found: String) -> Self {
         Self::DataDiffers { what, expected, found }
     }

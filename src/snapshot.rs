@@ -30,8 +30,8 @@ pub use directory::data_loss::DataLoss;
 pub use directory::hold::{HeldSnapshot, Hold, UnheldLoss};
 pub use directory::identity::{is_of_cluster, mark_other_clusters, mark_shared_ids};
 pub use directory::listing::{
-    DirectoryListing, FileStamp, SavedSnapshot, held_before, last_drill, list, newest, read_snapshot,
-    regular_files,
+    DRILL_FAILED_SUFFIX, DirectoryListing, FileStamp, SavedSnapshot, held_before, is_outdated, last_drill,
+    list, newest, read_snapshot, regular_files,
 };
 pub use directory::metadata::{
     MetadataMember, SnapshotMetadata, Verification, check_trailer_and_metadata, cluster_in_name,
@@ -41,6 +41,7 @@ pub use directory::partial_file::{MIN_PARTIAL_FILE_AGE, remove_partial_file};
 pub use directory::placement::{HoldPolicy, OldFile, Placement};
 pub use directory::replace::{PlacementReport, describe_many_holds_in, rename_part};
 pub use directory::retention::{PruneDecision, PruneResult, RetentionPolicy, apply_retention, prune};
+pub use directory::rollback::{RiskyOperation, RollbackPoint};
 pub use free_space::{
     DirectoryError, DirectorySpace, RESTORE_WAL_SIZE, check_directory, create_file_on_disk, is_in_memory,
     spare_space, writable_space,

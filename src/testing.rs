@@ -244,6 +244,8 @@ pub(crate) fn listing() -> DirectoryListing {
             file_sha256: "a71c40d3e6".repeat(7)[..64].to_owned(),
             last_drill_at: None,
             is_after_change: false,
+            has_no_leader: false,
+            rollback: None,
             keys_without_lease: None,
             loss_count: 0,
             size: Bytes(294_912_000),

@@ -3,6 +3,7 @@
 pub mod args;
 pub mod command_run;
 pub mod confirmation;
+pub mod election;
 pub mod member_names;
 pub mod metrics;
 mod old_snapshots;
@@ -166,6 +167,7 @@ async fn run_operation(
     };
     run.operation_time = start.elapsed();
     let signal = printer.signals.first().map(|(number, _)| *number);
+    run.signal = signal;
     output::keep_signals(signals, signal.is_some());
     let has_started = !printer.operation.times.is_empty();
     let (exit, result, reason) = result_of(&outcome, signal, has_started);

@@ -18,7 +18,7 @@ use serde::Serialize;
 
 use crate::config::OutputFormat;
 use crate::model::text::{printable, printable_json, printable_lines, without_credentials};
-use crate::os::mounts;
+use crate::os::{files, mounts};
 use crate::snapshot::PruneResult;
 
 pub use self::error_reports::install_error_reports;
@@ -40,6 +40,13 @@ pub(super) use crate::model::keys::revisions::format_revision;
 /// A closed pipe (`| head`) is not an error.
 pub fn print(text: &str) -> Result<()> {
     Ok(write_stdout(&printable_lines(text))?)
+}
+
+/// Call it before a Secret or a db goes to standard output. The shell creates `> FILE` readable for all.
+pub fn make_stdout_private() {
+    if let Err(e) = files::make_private(std::io::stdout()) {
+        warning!("other users may read the output, because its mode cannot be set to 600: {e}");
+    }
 }
 
 /// Prints one JSON document, without the credentials in URLs.

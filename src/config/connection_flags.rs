@@ -54,7 +54,10 @@ impl Settings {
                 flag.is_variable = env(&format!("ETCDCTL_{}", flag.name.to_uppercase())).is_some();
             }
         }
+        let origin = &self.endpoints.origin;
+        let is_named = matches!(origin, Origin::Flag(_) | Origin::Env(_)) || origin.is_config_file();
         ConnectionFlags {
+            named_endpoints: if is_named { self.endpoints.value.as_slice().into() } else { [].into() },
             etcdtop: self.etcdtop_flags(&values).into(),
             implied_credentials: self.implied_flags(&values).into(),
             etcdctl: etcdctl.into(),

@@ -215,12 +215,13 @@ pub(super) async fn send(call: &CallContext<'_>, action: &StepAction) -> Result<
         StepAction::Defragment { .. } => connection.defragment(permit, *timeout).await?,
         StepAction::MoveLeader { to, .. } => connection.move_leader(permit, *to).await?,
         StepAction::Disarm { member, alarm, .. } => return disarm::send(call, *member, *alarm).await,
-        StepAction::Snapshot { member, file, verify, numbered, hold_policy } => {
+        StepAction::Snapshot { member, file, verify, numbered, hold_policy, before } => {
             let options = SaveOptions {
                 file: file.clone(),
                 numbered: *numbered,
                 verify: *verify,
                 hold_policy: *hold_policy,
+                before: *before,
             };
             return snapshot::save::send(call, *member, options).await;
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::operations::perf::report::PerfReport;
+use super::operations::snapshot::drill_check::DrillOutcome;
 use super::plan::{Step, StepAction};
 use crate::model::cluster::hashes::HashCheck;
 use crate::model::units::{latency, short_duration};
@@ -136,6 +137,11 @@ pub struct StepStats {
     /// The directory had no snapshot of the cluster, so it could not show a data loss.
     #[serde(skip)]
     pub is_first_snapshot: bool,
+    /// The member that has sent the snapshot had no leader.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_no_leader: bool,
+    #[serde(skip)]
+    pub drill: Option<Box<DrillOutcome>>,
     /// What had filled the db, according to the snapshot of a recovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nospace_cause: Option<String>,

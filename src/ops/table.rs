@@ -23,7 +23,7 @@ use super::operations::snapshot::VerifyLevel;
 use super::plan::run_options::Permille;
 use crate::glossary::{GLOSSARY, StepExplanation};
 use crate::model::{AlarmKind, MemberId, Revision};
-use crate::snapshot::HoldPolicy;
+use crate::snapshot::{HoldPolicy, RiskyOperation};
 
 /// What the user has asked for.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -112,6 +112,9 @@ pub enum StepAction {
         verify: VerifyLevel,
         #[serde(default, skip_serializing_if = "HoldPolicy::is_default")]
         hold_policy: HoldPolicy,
+        /// The snapshot is the rollback point of this operation.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        before: Option<RiskyOperation>,
     },
     /// `Maintenance.HashKV`, one voter at a time.
     HashCheck,
@@ -133,6 +136,7 @@ impl PlanRequest {
         const USUAL: RequestProperties = RequestProperties {
             scope: Scope::Cluster,
             snapshot_first: SnapshotFirst::Never,
+            rollback_of: None,
             needs_lock: true,
             can_resume: true,
             risk: None,
@@ -143,11 +147,15 @@ impl PlanRequest {
                 RequestProperties { scope: Scope::Space, snapshot_first: SnapshotFirst::Offered, ..USUAL }
             }
             Self::Snapshot { .. } => RequestProperties { needs_lock: false, ..USUAL },
-            Self::RecoverNoSpace { .. } => {
-                RequestProperties { scope: Scope::Space, snapshot_first: SnapshotFirst::ByDefault, ..USUAL }
-            }
+            Self::RecoverNoSpace { .. } => RequestProperties {
+                scope: Scope::Space,
+                snapshot_first: SnapshotFirst::ByDefault,
+                rollback_of: Some(RiskyOperation::Recovery),
+                ..USUAL
+            },
             Self::Delete(_) => RequestProperties {
                 snapshot_first: SnapshotFirst::ByDefault,
+                rollback_of: Some(RiskyOperation::Deletion),
                 risk: Some("a deletion"),
                 ..USUAL
             },

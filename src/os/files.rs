@@ -9,16 +9,17 @@
 use std::ffi::OsStr;
 use std::fs::{File, Permissions};
 use std::io::{self, ErrorKind, Read, Write};
+use std::os::fd::AsFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{CWD, Mode, OFlags, openat};
+use rustix::fs::{CWD, FileType, Mode, OFlags, fchmod, fstat, openat};
 use rustix::io::Errno;
 use tempfile::TempDir;
 
 pub use super::directory::directory_of;
 use super::directory::{Directory, open_regular};
-use super::paths::PathRule;
+use super::paths::{PathRule, is_caller};
 
 /// The limit for settings, certificates and other small files, in bytes.
 const MAX_SIZE: u64 = 16 << 20;
@@ -127,6 +128,17 @@ pub fn open_writable(path: &Path) -> io::Result<File> {
 /// Creates a file with the mode 600. The error is `AlreadyExists` if the name is taken, also by a link.
 pub fn create_new(path: &Path) -> io::Result<File> {
     Directory::from_file(path)?.create_new(path)
+}
+
+/// Gives an open file the mode 600, if it is a regular file of this user, or of the user that has run sudo.
+pub fn make_private(file: impl AsFd) -> io::Result<()> {
+    let stat = fstat(&file)?;
+    let is_regular = FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile;
+    let is_shared = Mode::from_raw_mode(stat.st_mode).intersects(Mode::RWXG | Mode::RWXO);
+    if is_regular && is_shared && is_caller(stat.st_uid) {
+        fchmod(&file, Mode::RUSR | Mode::WUSR)?;
+    }
+    Ok(())
 }
 
 fn open_in_directory(path: &Path, rule: PathRule, flags: OFlags) -> io::Result<File> {

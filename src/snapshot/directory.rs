@@ -10,3 +10,4 @@ pub(super) mod partial_file;
 pub(super) mod placement;
 pub(super) mod replace;
 pub(super) mod retention;
+pub(super) mod rollback;

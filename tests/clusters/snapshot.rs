@@ -9,5 +9,8 @@ pub mod formats;
 mod holds;
 mod nightly;
 mod no_hold;
+mod private_output;
 mod random_nights;
+mod rollback_points;
 mod second_save;
+mod source;

@@ -108,7 +108,10 @@ fn snapshot_of_a_member_with_a_lag_is_no_data_loss() {
     for file in ["/var/backups/1.db", "/var/backups/.1.db.json"] {
         m1.copy_to(m3, file);
     }
-    m3.run("for n in 2 3 4; do etcdtop snapshot save /var/backups/$n.db --keep-last=1; done");
+    for n in 2..=4 {
+        m3.try_run(&format!("etcdtop snapshot save /var/backups/{n}.db --keep-last=1 --timeout=20s"))
+            .expect_code(1);
+    }
     assert_eq!(m3.run("ls /var/backups"), "1.db\n3.db\n4.db");
 }
 

@@ -82,6 +82,8 @@ pub struct CommandRun {
     pub is_pruned: bool,
     /// Describes a change of the cluster that the user has not accepted.
     pub change: Option<Refusal>,
+    /// The first signal during the operation, which may have finished anyway.
+    pub signal: Option<u8>,
 }
 
 impl CommandRun {
@@ -106,6 +108,7 @@ impl CommandRun {
             old_snapshots: OldSnapshots::default(),
             is_pruned: true,
             change: None,
+            signal: None,
         }
     }
 
@@ -219,17 +222,18 @@ impl CommandRun {
         if let Some(effect) = self.effect {
             message.reason = sentence!("{effect}: {}", &message.reason);
         }
-        let label = match self.result {
-            RunResult::Refused => "refused",
-            RunResult::Stopped => "stopped",
-            RunResult::Unknown => "unknown",
-            _ => "failed",
+        let (tone, label) = match self.result {
+            RunResult::SavedWithoutLeader => (Tone::Warning, "saved"),
+            RunResult::Refused => (Tone::Critical, "refused"),
+            RunResult::Stopped => (Tone::Critical, "stopped"),
+            RunResult::Unknown => (Tone::Critical, "unknown"),
+            _ => (Tone::Critical, "failed"),
         };
         let blocked = self.blocked_plan();
         if let Some(plan) = blocked {
             text = self.plan_text.format(plan, PlanForm::Refused);
         }
-        add_message(&mut text, Tone::Critical, label, &message);
+        add_message(&mut text, tone, label, &message);
         if let Some(plan) = blocked {
             add_further_blocks(&mut text, &plan.checks, reason);
         }
@@ -337,6 +341,7 @@ mod tests {
             old_snapshots: OldSnapshots::default(),
             is_pruned: true,
             change: None,
+            signal: None,
         };
         let json = serde_json::to_value(run.report()).unwrap();
         assert_eq!(json["journal_error"], "disk full");

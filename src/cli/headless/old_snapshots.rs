@@ -76,6 +76,25 @@ impl OldSnapshots {
         Self { problems: vec![format!("no old snapshot is removed: {reason}")], ..self }
     }
 
+    /// For the save of a member without a leader: only snapshots of the same kind make space for it.
+    pub(super) fn keep_better_files(&mut self) {
+        for (snapshot, reason) in &mut self.decisions {
+            if reason.is_none() && !snapshot.has_no_leader() && !snapshot.is_damaged {
+                *reason = Some("the new snapshot may lack writes".into());
+            }
+        }
+    }
+
+    fn rollback_rows(&self) -> TextReport {
+        let mut report = TextReport::default();
+        for (snapshot, _) in &self.decisions {
+            if let Some(point) = snapshot.rollback_point() {
+                report.row(Tone::Quiet, "kept", format!("{}: from {point}", snapshot.path.display()));
+            }
+        }
+        report
+    }
+
     /// Returns the files that will be removed.
     pub(super) fn files(&self) -> Vec<&Path> {
         let snapshots = self.decisions.iter().filter(|(_, reason)| reason.is_none());
@@ -92,6 +111,7 @@ impl OldSnapshots {
         for problem in self.problems.iter().chain(&self.shared_ids) {
             print_warning(problem.as_str());
         }
+        self.rollback_rows().print_on_stderr();
         let decisions: Vec<PruneDecision<'_>> =
             self.decisions.iter().map(|(snapshot, reason)| (snapshot, reason.clone())).collect();
         report_removal(&prune(&self.directory, &decisions, &self.partial_files)) && self.problems.is_empty()
@@ -110,6 +130,7 @@ impl OldSnapshots {
         for file in files {
             report.fixed_row(Tone::Quiet, "", file.to_string_lossy());
         }
+        report.append(self.rollback_rows());
         for problem in self.problems.iter().chain(&self.shared_ids) {
             report.row(Tone::Warning, "warning", problem.as_str());
         }

@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::args::PlanCommand;
 use super::command_run::{CommandRun, NotStarted};
 use super::confirmation;
+use super::election::wait_for_leader;
 use super::old_snapshots::OldSnapshots;
 use super::other_job::{self, read_history};
 use super::plan_layout::PlanForm;
@@ -33,6 +34,7 @@ use crate::ops::engine::launch::{self, PreparedOperation, access_mode};
 use crate::ops::journal::history::OperationHistory;
 use crate::ops::journal::other_operation::{LockStatus, read_lock};
 use crate::ops::operations::snapshot::save::{remove_stale_parts, snapshot_space};
+use crate::ops::operations::snapshot::source::{choose_source, has_no_leader};
 use crate::ops::plan::conditions::{self, Condition, Refusal};
 use crate::ops::plan::guard::{AccessMode, refusal};
 use crate::ops::plan::planner::{self, PlanError, PlanInput};
@@ -80,6 +82,12 @@ pub(super) async fn confirm_plan(
     run.cluster = settings.cluster_name(view.cluster_id);
     require_reachable(&view)?;
     let mut request = request(&view)?;
+    let view = match request {
+        PlanRequest::Snapshot { member, .. } => {
+            wait_for_leader(&poller, view, member, &command.args.run).await
+        }
+        _ => view,
+    };
     let planning = Activity::new("making the plan");
     dispatch::observe(&mut request, &dialer, &poller.handle()).await?;
     let Planned { plan, history, old_snapshots } =
@@ -368,8 +376,14 @@ async fn plan(
         let listing = timeout(DIRECTORY_TIMEOUT, lister.list_known(snapshot_directory.clone())).await;
         listing.ok().and_then(Result::ok).unwrap_or_default().snapshots
     };
-    let (history, old_snapshots, mut space, lock, snapshots) =
+    let (history, mut old_snapshots, mut space, lock, snapshots) =
         tokio::join!(Box::pin(journal), Box::pin(retention), space, Box::pin(lock), Box::pin(snapshots));
+    if let PlanRequest::Snapshot { member, .. } = request
+        && let Some(source) = choose_source(evidence, *member, &history.different_data)
+        && has_no_leader(evidence, source)
+    {
+        old_snapshots.keep_better_files();
+    }
     if let Some(Ok(space)) = &mut space {
         space.free.0 = space.free.0.saturating_add(old_snapshots.size().0);
     }

@@ -16,7 +16,7 @@ use crate::ops::operations::perf::report::PerfReport;
 use crate::ops::outcome::StepOutcome;
 use crate::ops::plan::{Plan, PlanId, PreflightCheck, Step, StepAction, serialize_checks};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RunResult {
     Done,
@@ -25,6 +25,8 @@ pub enum RunResult {
     /// Another process is doing the same job.
     Skipped,
     Planned,
+    /// The snapshot is complete, but may lack writes.
+    SavedWithoutLeader,
     /// A check refused the plan. Nothing was changed.
     Refused,
     /// A step or one of its conditions failed. `steps` has the result of each step.

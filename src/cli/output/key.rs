@@ -10,7 +10,7 @@ use itertools::Itertools;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{print, print_json_text, write_raw_stdout};
+use super::{make_stdout_private, print, print_json_text, write_raw_stdout};
 use crate::cli::exit::Exit;
 use crate::config::OutputFormat;
 use crate::kubernetes::{DecodedObject, KeyDetails, decode_object, make_manifest, to_yaml};
@@ -86,7 +86,7 @@ impl KeyOutputArgs {
         delete_revision: Option<Revision>,
     ) -> Result<Exit> {
         let details = KeyDetails::new(stored);
-        if form != KeyForm::Metadata && self.refuses_value(&details) {
+        if form != KeyForm::Metadata && !self.admit_value(&details) {
             return Ok(Exit::Refused);
         }
         let value = match form {
@@ -127,10 +127,15 @@ impl KeyOutputArgs {
         Ok(Exit::Done)
     }
 
-    /// Prints the refusal if the value is a secret that the user has not asked for.
-    pub fn refuses_value(&self, details: &KeyDetails) -> bool {
-        let is_refused = is_secret(details) && !self.show_secret;
-        if is_refused {
+    /// Returns whether the value may be printed. For a secret, it makes the output private, or else prints
+    /// the refusal.
+    pub fn admit_value(&self, details: &KeyDetails) -> bool {
+        if !is_secret(details) {
+            return true;
+        }
+        if self.show_secret {
+            make_stdout_private();
+        } else {
             message!(
                 Critical,
                 "refused",
@@ -138,7 +143,7 @@ impl KeyOutputArgs {
                 details.key
             );
         }
-        is_refused
+        self.show_secret
     }
 
     /// A Kubernetes object, or a string.

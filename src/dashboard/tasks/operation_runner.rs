@@ -307,6 +307,7 @@ mod tests {
             numbered,
             verify,
             hold_policy: crate::snapshot::HoldPolicy::Hold,
+            before: None,
         };
         operation.steps[0].0 = Step { action, ..operation.steps[0].0.clone() };
         assert!(cancels_step(terminate, Some(&operation)));

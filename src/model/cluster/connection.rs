@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::model::endpoint::Endpoint;
 use crate::model::host::pods::PodCluster;
 use crate::model::installation::InstallationKind;
 
@@ -24,6 +25,8 @@ pub struct ConnectionFlags {
     /// flags.
     pub implied_credentials: Arc<[ConnectionFlag]>,
     pub etcdctl: Arc<[ConnectionFlag]>,
+    /// The endpoints from a flag, a variable or the config file. Empty if etcdtop has found them by itself.
+    pub named_endpoints: Arc<[Endpoint]>,
     /// Whether commands start with `sudo`.
     /// Without it they would read the variables and the config file of the user.
     pub is_sudo: bool,

@@ -220,6 +220,7 @@ fn snapshot_needs_no_quorum() {
         file: "/x".into(),
         numbered: false,
         hold_policy: crate::snapshot::HoldPolicy::Hold,
+        before: None,
         verify: VerifyLevel::Full,
     };
     assert_eq!(check_before(cluster(), &action, &view), Met);

@@ -221,6 +221,11 @@ impl Operation {
         })
     }
 
+    /// Returns whether it has saved a snapshot of a member that had no leader.
+    pub(crate) fn has_snapshot_without_leader(&self) -> bool {
+        self.snapshot_stats().is_some_and(|stats| stats.has_no_leader)
+    }
+
     /// Returns the file that was held because the snapshot of this operation has shown a data loss.
     pub(crate) fn held_snapshot(&self) -> Option<&HeldSnapshot> {
         self.snapshot_stats()?.held.as_deref()

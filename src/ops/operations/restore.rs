@@ -19,6 +19,7 @@ mod preparation;
 mod repair_check;
 mod report;
 mod request;
+mod rollback;
 mod stop_checks;
 mod survivor;
 mod target;

@@ -1,11 +1,13 @@
 //! Saves, copies and lists snapshots. The file format is in [`crate::snapshot`].
 
 pub(crate) mod copy;
+pub(crate) mod drill_check;
 pub(in crate::ops) mod list;
 pub(crate) mod other_tools;
 pub(in crate::ops) mod partial_file;
 pub(in crate::ops) mod plan;
 pub(crate) mod save;
+pub(crate) mod source;
 pub(crate) mod stream;
 mod writer;
 
@@ -20,6 +22,8 @@ pub enum VerifyLevel {
     /// Also checks everything else in the file.
     #[default]
     Full,
+    /// Also restores it, and starts etcd from it.
+    Drill,
 }
 
 /// The format of the time in the name of a snapshot, in UTC.

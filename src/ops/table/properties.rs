@@ -1,9 +1,13 @@
 //! The columns of the tables in [`crate::ops::table`].
 
+use crate::snapshot::RiskyOperation;
+
 #[derive(Clone, Copy, Debug)]
 pub struct RequestProperties {
     pub scope: Scope,
     pub snapshot_first: SnapshotFirst,
+    /// Set if that snapshot is a rollback point, which retention keeps for some days.
+    pub rollback_of: Option<RiskyOperation>,
     /// Whether another operation that holds the cluster lock blocks the plan.
     pub needs_lock: bool,
     /// Whether etcdtop offers to resume it after a signal or a closed terminal.

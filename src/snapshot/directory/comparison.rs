@@ -188,6 +188,10 @@ impl NewSnapshot<'_> {
 
     /// Returns whether the cluster may still have the revision of `old`, which the new snapshot lacks.
     fn has_lag(&self, old: &SavedSnapshot, file: Option<&Snapshot>, revision: Revision) -> bool {
+        // The others may have compacted every revision that this member has.
+        if self.metadata.as_ref().is_some_and(|metadata| metadata.has_no_leader) {
+            return true;
+        }
         match self.origin {
             SnapshotOrigin::Member(leader_revision) => {
                 if let Some(of_leader) = leader_revision() {

@@ -22,11 +22,15 @@ use serde::{Deserialize, Serialize};
 use super::hold::{HeldSnapshot, Hold};
 use super::metadata::{SnapshotMetadata, Verification, is_in_future};
 use super::placement::OldFile;
+use super::rollback::RollbackPoint;
 use crate::model::{Bytes, ClusterId, Revision};
 use crate::os::Directory;
 use crate::os::files::directory_of;
 use crate::snapshot::bbolt::compression::{Compression, has_snapshot_header};
 use crate::snapshot::bbolt::file::TRAILER_SIZE;
+
+/// Ends the name of a new snapshot that has not passed its restore drill.
+pub const DRILL_FAILED_SUFFIX: &str = ".drill-failed";
 
 /// What is known about a snapshot file without reading its pages.
 #[allow(clippy::struct_excessive_bools)] // independent facts, which recordings store by name
@@ -138,6 +142,21 @@ impl SavedSnapshot {
 
     pub(crate) fn is_after_change(&self) -> bool {
         self.metadata.as_ref().is_some_and(|m| m.is_after_change)
+    }
+
+    /// Returns whether its member had no leader.
+    pub(crate) fn has_no_leader(&self) -> bool {
+        self.metadata.as_ref().is_some_and(|m| m.has_no_leader)
+    }
+
+    /// Returns whether it may lack writes, or may not be restorable. It must not displace other snapshots.
+    pub(crate) fn is_fallback(&self) -> bool {
+        self.has_no_leader() || self.path.to_string_lossy().ends_with(DRILL_FAILED_SUFFIX)
+    }
+
+    /// Returns `None` once retention no longer keeps the snapshot for it.
+    pub(crate) fn rollback_point(&self) -> Option<RollbackPoint> {
+        self.metadata.as_ref()?.rollback.filter(|point| !point.has_expired())
     }
 }
 
@@ -333,10 +352,18 @@ pub fn held_before(file: &Path, metadata: &SnapshotMetadata) -> Vec<HeldSnapshot
     held
 }
 
-/// Returns the newest snapshot of a cluster that is not known to be damaged.
+/// Returns whether the member of a snapshot had no leader, and another snapshot has later writes.
+pub fn is_outdated(snapshot: &SavedSnapshot, saved: &[SavedSnapshot]) -> bool {
+    let Some(metadata) = snapshot.metadata.as_ref().filter(|m| m.has_no_leader) else { return false };
+    let mut later = saved.iter().filter(|s| s.is_verified() && s.position() > snapshot.position());
+    later.any(|s| s.metadata.as_ref().is_some_and(|m| m.cluster() == metadata.cluster()))
+}
+
+/// Returns the newest snapshot of a cluster that is not known to be damaged or outdated.
 /// `saved` must start with the newest.
 pub fn newest(saved: &[SavedSnapshot], cluster: ClusterId) -> Option<&SavedSnapshot> {
-    saved.iter().find(|s| s.known_cluster_id() == Some(cluster) && !s.is_of_other_cluster && !s.is_damaged)
+    let mut own = saved.iter().filter(|s| s.known_cluster_id() == Some(cluster) && !s.is_of_other_cluster);
+    own.find(|s| !s.is_damaged && !is_outdated(s, saved))
 }
 
 /// Returns when a snapshot of the cluster last passed a restore drill.

@@ -13,6 +13,7 @@ use rustix::process::geteuid;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::rollback::RollbackPoint;
 use crate::model::text::{hex, printable, printable_json};
 use crate::model::{Bytes, ClusterId, MemberId, Revision};
 use crate::os::{Directory, files};
@@ -95,6 +96,11 @@ pub struct SnapshotMetadata {
     /// The cluster had a new id or had lost data, and the user had not accepted that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_after_change: bool,
+    /// The member had no leader, so the cluster may have had newer writes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_no_leader: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback: Option<RollbackPoint>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

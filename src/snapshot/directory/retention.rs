@@ -1,13 +1,16 @@
 //! Decides which snapshots of a directory to keep, and removes the others.
 //!
 //! A snapshot is removed unless one of these rules keeps it. Rules 2 to 5 apply to each cluster separately.
-//! 1. It is held, or has no metadata file.
+//! 1. It is held, is a rollback point of the last seven days, or has no metadata file.
 //! 2. Its cluster has no verified snapshot, or two clusters have its id.
 //! 3. It is neither verified nor damaged, it is compressed and not verified, or its name ends with `.kept-N`.
 //! 4. It is the newest verified snapshot, or the verified one with the highest revision.
 //! 5. The policy keeps it. Only verified snapshots count: the last N, and the newest one of each of the last
 //!    N hours, days or weeks that have one (UTC). A clock can be set back, so the last N go by revision. If
 //!    the newest does not have the highest revision, they go by time too. The periods count in both orders.
+//!
+//! A fallback is a snapshot of a member without a leader, or one that has not passed its drill. For the other
+//! snapshots, rules 4 and 5 apply as if there were no fallback, so it displaces none of them.
 //!
 //! Example: a job saves each hour, last on Saturday at 8:00. The policy is `--keep-last 2 --keep-daily 3`.
 //!
@@ -103,23 +106,28 @@ struct RetentionEntry<'a> {
 }
 
 impl<'a> RetentionEntry<'a> {
+    const fn new(snapshot: &'a SavedSnapshot) -> Self {
+        Self { snapshot, reasons: BTreeSet::new() }
+    }
+
     fn keep(&mut self, reason: KeepReason) {
         self.reasons.insert(reason);
     }
 
     fn decision(&self) -> PruneDecision<'a> {
-        if self.reasons.is_empty() {
+        let mut reasons = self.reasons.iter().map(ToString::to_string).collect_vec();
+        reasons.extend(self.snapshot.rollback_point().map(|point| point.to_string()));
+        if reasons.is_empty() {
             return (self.snapshot, None);
         }
-        (self.snapshot, Some(self.reasons.iter().join(", ")))
+        (self.snapshot, Some(reasons.join(", ")))
     }
 }
 
 /// Applies the rule of this file. The decisions have the order of `saved`.
 /// Snapshots of different contexts are of different clusters.
 pub fn apply_retention(saved: &[SavedSnapshot], policy: RetentionPolicy) -> Vec<PruneDecision<'_>> {
-    let mut entries =
-        saved.iter().map(|snapshot| RetentionEntry { snapshot, reasons: BTreeSet::new() }).collect_vec();
+    let mut entries = saved.iter().map(RetentionEntry::new).collect_vec();
     let mut clusters: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for entry in &mut entries {
         let snapshot = entry.snapshot;
@@ -149,7 +157,22 @@ fn keep_in_cluster(mut entries: Vec<&mut RetentionEntry<'_>>, policy: RetentionP
         keep_if_in_doubt(entry);
     }
     entries.retain(|entry| entry.snapshot.is_verified());
-    keep_verified(&mut entries, policy);
+    keep_fallbacks(&mut entries, policy);
+    entries.retain(|entry| !entry.snapshot.is_fallback());
+    if !entries.is_empty() {
+        keep_verified(&mut entries, policy);
+    }
+}
+
+/// A fallback competes with all snapshots, so later ones displace it. `verified` starts with the newest.
+fn keep_fallbacks(verified: &mut [&mut RetentionEntry<'_>], policy: RetentionPolicy) {
+    let mut all = verified.iter().map(|entry| RetentionEntry::new(entry.snapshot)).collect_vec();
+    keep_verified(&mut all.iter_mut().collect_vec(), policy);
+    for (entry, among_all) in verified.iter_mut().zip(all) {
+        if entry.snapshot.is_fallback() {
+            entry.reasons.extend(among_all.reasons);
+        }
+    }
 }
 
 /// Rule 2. `entries` start with the newest.
@@ -322,14 +345,15 @@ fn prune_partial_files(directory: &Directory, partial_files: &[PathBuf], result:
 }
 
 /// Reads the whole newest verified snapshot of the cluster that `old` is of, and returns its path.
+/// A fallback counts only if there is no other snapshot.
 fn check_newest<'a>(
     directory: &Directory,
     decisions: &[PruneDecision<'a>],
     old: &SnapshotMetadata,
 ) -> Result<&'a Path, RemovalError> {
-    let mut kept = decisions.iter().filter(|(s, reason)| reason.is_some() && s.is_verified());
-    let newest = kept.find(|(s, _)| s.metadata.as_ref().is_some_and(|m| m.cluster() == old.cluster()));
-    let (newest, _) = newest.ok_or(RemovalError::NoneRemains)?;
+    let kept = decisions.iter().filter(|(s, reason)| reason.is_some() && s.is_verified());
+    let own = kept.filter(|(s, _)| s.metadata.as_ref().is_some_and(|m| m.cluster() == old.cluster()));
+    let (newest, _) = own.min_by_key(|(s, _)| s.is_fallback()).ok_or(RemovalError::NoneRemains)?;
     let path = &newest.path;
     if !is_unchanged(directory, newest) {
         return Err(RemovalError::NewestChanged(path.clone()));
@@ -387,6 +411,9 @@ fn remove(directory: &Directory, snapshot: &SavedSnapshot, newest: &Path) -> Res
         check_damage(directory, snapshot)?;
     }
     let metadata = SnapshotMetadata::read_in(directory, &snapshot.path).unwrap_or_default();
+    if metadata.as_ref().and_then(|m| m.rollback) != snapshot.metadata.as_ref().and_then(|m| m.rollback) {
+        return Err(RemovalError::Changed);
+    }
     let last_drill_at = metadata.and_then(|metadata| metadata.drill_time());
     directory.remove(&snapshot.path)?;
     remove_hidden_files(directory, &snapshot.path);

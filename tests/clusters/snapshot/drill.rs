@@ -6,7 +6,7 @@ use std::process::{Child, Stdio};
 use etcdtop::drill::ExpectedContents;
 use etcdtop::etcd::Dialer;
 use etcdtop::sandbox::SandboxOptions;
-use etcdtop::snapshot::{Snapshot, SnapshotMetadata, verify_fast};
+use etcdtop::snapshot::{Snapshot, SnapshotMetadata, Verification, verify_fast};
 use rustix::process::Signal;
 
 use crate::common::process::{children, send, wait_until_stopped};
@@ -14,6 +14,7 @@ use crate::common::run::{RunOutput, program, run, run_with};
 use crate::common::{clean_command, wait_for};
 use crate::support::cluster::{TestCluster, binaries};
 use crate::support::operate::fill;
+use crate::support::saving_host::SavingHost;
 use crate::support::wrapped_etcd::WrappedEtcd;
 
 const FILE: &str = "tests/data/snapshot-3.6.db";
@@ -68,6 +69,43 @@ async fn comparison_fails_for_an_etcd_with_other_data() {
     fill(&cluster, 1, usize::try_from(revision.0).unwrap() - 1, 0);
     let error = expected.compare(&connection).await.unwrap_err().to_string();
     assert!(error.contains("has the hash"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshot_replaces_the_old_file_and_is_copied_only_after_its_drill() {
+    let host = SavingHost::new().await;
+    let save = "etcdtop snapshot save b/prod.db --context=prod --copy-to=copies --verify=drill";
+    host.put(&["1"]);
+    host.expect(&format!("mkdir b copies; {save}; cp b/prod.db old.db"), 0, "");
+    let old = host.metadata("b/prod.db");
+    assert_eq!(old.verified, Verification::Drill);
+    assert_eq!(host.metadata("copies/prod.db"), old);
+    host.put(&["2"]);
+
+    let old_file = host.directory.path().join("old.db");
+    let restore_old = format!(r#"shift 3; set -- snapshot restore {} "$@""#, old_file.display());
+    for (script, code, verified) in [
+        (&*restore_old, 1, Verification::DrillFailed),
+        ("exit 1", 1, Verification::Full),
+        ("kill -TERM $PPID; exec sleep 60", 143, Verification::Full),
+    ] {
+        let etcd = WrappedEtcd::new("etcdutl", &format!(r#"if [ "$2" = restore ]; then {script}; fi"#), "");
+        let [(name, cache)] = etcd.env();
+        host.expect(&format!("{name}={cache} {save}"), code, "etcdtop snapshot drill");
+        host.expect("cmp old.db b/prod.db; cmp old.db copies/prod.db", 0, "");
+        assert_eq!(host.names("copies"), [".prod.db.json", "prod.db"]);
+        let new =
+            SnapshotMetadata::read_valid(&host.directory.path().join("b/prod.db.drill-failed")).unwrap();
+        assert_eq!((new.verified, new.revision.0), (verified, old.revision.0 + 1));
+    }
+    host.expect("etcdtop snapshot drill b/prod.db.drill-failed", 0, "");
+
+    // /proc has no free space, so the drill cannot run.
+    host.expect(&format!("TMPDIR=/proc {save}"), 1, "TMPDIR");
+    for file in ["b/prod.db", "copies/prod.db"] {
+        let new = host.metadata(file);
+        assert_eq!((new.verified, new.revision.0), (Verification::Full, old.revision.0 + 1));
+    }
 }
 
 /// The snapshot itself was verified, so retention must count it as verified.

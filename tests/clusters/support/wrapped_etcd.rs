@@ -31,7 +31,7 @@ impl WrappedEtcd {
     }
 
     /// The script for `program` runs the shell command `before`, and then the real program with additional flags.
-    fn new(program: &str, before: &str, flags: &str) -> Self {
+    pub fn new(program: &str, before: &str, flags: &str) -> Self {
         let (cache, real) = (tempfile::tempdir().unwrap(), binaries(NEWEST).etcd);
         let directory = cache.path().join("etcd").join(NEWEST);
         fs::create_dir_all(&directory).unwrap();

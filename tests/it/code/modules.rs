@@ -24,7 +24,7 @@ const MODULES: &[(&str, &str)] = &[
     ("wal_replay", "drill host model os sandbox snapshot"),
     ("lab::view", "model snapshot"),
     ("lab", "advice etcd host kubernetes lab::view model os sandbox snapshot"),
-    ("ops", "advice config diagnose etcd glossary host model os poll snapshot wal_replay"),
+    ("ops", "advice config diagnose drill etcd glossary host model os poll snapshot wal_replay"),
     ("keys", "config etcd host kubernetes model ops os poll snapshot"),
     ("recording", "lab::view model ops os snapshot"),
     ("prometheus", "advice config diagnose etcd host model os poll recording resolver"),

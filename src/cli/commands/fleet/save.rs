@@ -20,6 +20,7 @@ use crate::cli::commands::snapshot::{SaveArgs, is_directory};
 use crate::cli::connect::output_format;
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
+use crate::cli::headless::report::RunResult;
 use crate::cli::output::{self, format_revision, or_dash, print, print_json, table};
 use crate::cli::runtime::{run_async, wait_for_end};
 use crate::config::{FleetContext, FleetContexts, OutputFormat};
@@ -39,14 +40,19 @@ struct SaveResult {
     snapshot: Option<SnapshotMetadata>,
     error: Option<String>,
     exit: Exit,
+    #[serde(skip)]
+    is_saved_without_leader: bool,
 }
 
 impl SaveResult {
     fn failed(context: String, exit: Exit, error: String) -> Self {
-        Self { context, path: None, snapshot: None, error: Some(error), exit }
+        Self { context, path: None, snapshot: None, error: Some(error), exit, is_saved_without_leader: false }
     }
 
     const fn as_str(&self) -> &'static str {
+        if self.is_saved_without_leader {
+            return "saved, no leader";
+        }
         match self.exit {
             Exit::Done => "saved",
             Exit::Refused => "refused",
@@ -60,13 +66,14 @@ impl SaveResult {
 
     fn row(&self) -> Vec<String> {
         let metadata = self.snapshot.as_ref();
+        let error = if self.is_saved_without_leader { None } else { self.error.clone() };
         vec![
             self.context.clone(),
             self.as_str().to_owned(),
             or_dash(metadata.map(|m| m.size)),
             or_dash(metadata.map(|m| format_revision(m.revision))),
             or_dash(metadata.map(|m| &m.verified)),
-            or_dash(self.error.clone().or_else(|| Some(self.path.as_ref()?.display().to_string()))),
+            or_dash(error.or_else(|| Some(self.path.as_ref()?.display().to_string()))),
         ]
     }
 }
@@ -233,6 +240,7 @@ async fn save(
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum SaveEvent {
     Ended {
+        result: RunResult,
         reason: Option<String>,
         steps: Vec<SaveStep>,
     },
@@ -273,9 +281,11 @@ async fn wait_for_result(name: String, mut child: Child, running: &SaveProcesses
         _ => Exit::Unknown,
     };
     let stdout = output.and_then(|output| String::from_utf8(output.stdout).ok()).unwrap_or_default();
+    let mut is_saved_without_leader = false;
     let (reason, path) = match stdout.lines().last().and_then(|line| serde_json::from_str(line).ok()) {
         // After a refusal, the step has a file that was only planned.
-        Some(SaveEvent::Ended { reason, steps }) => {
+        Some(SaveEvent::Ended { result, reason, steps }) => {
+            is_saved_without_leader = result == RunResult::SavedWithoutLeader;
             (reason, steps.into_iter().find_map(|step| step.file).filter(|file| file.is_file()))
         }
         Some(SaveEvent::Error { reason }) => (Some(reason), None),
@@ -287,5 +297,5 @@ async fn wait_for_result(name: String, mut child: Child, running: &SaveProcesses
         Some(reason.unwrap_or_else(|| "it exited without a result".into()))
     };
     let snapshot = path.as_deref().and_then(SnapshotMetadata::read_valid);
-    SaveResult { context: name, path, snapshot, error, exit }
+    SaveResult { context: name, path, snapshot, error, exit, is_saved_without_leader }
 }

@@ -121,7 +121,7 @@ fn print_history(
 ) -> Result<Exit> {
     let has_values = form == KeyForm::Value;
     let details = KeyDetails::new(&StoredKey { key: history.key.raw().into(), ..StoredKey::default() });
-    if has_values && output.refuses_value(&details) {
+    if has_values && !output.admit_value(&details) {
         return Ok(Exit::Refused);
     }
     if !has_values {

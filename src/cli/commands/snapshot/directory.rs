@@ -66,6 +66,8 @@ struct SnapshotRow<'a> {
     /// Also true without a readable hold file.
     #[serde(skip)]
     is_held: bool,
+    #[serde(skip)]
+    has_no_leader: bool,
     /// Two contexts can have the same cluster id.
     #[serde(skip)]
     context: Option<String>,
@@ -88,6 +90,7 @@ impl<'a> SnapshotRow<'a> {
             decision: None,
             is_damaged: saved.is_damaged,
             is_held: saved.is_held(),
+            has_no_leader: saved.has_no_leader(),
             context: saved.context().map(str::to_owned),
         }
     }
@@ -103,6 +106,9 @@ impl<'a> SnapshotRow<'a> {
             Some(problem) if self.is_damaged => format!("DAMAGED: {problem}"),
             problem => or_dash(problem.or(self.verified)),
         };
+        if self.has_no_leader {
+            verified.push_str(", NO LEADER");
+        }
         if self.is_held {
             verified.push_str(", HELD");
         }

@@ -15,14 +15,13 @@ use super::verify::print_damages;
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
 use crate::cli::headless::metrics;
-use crate::cli::output::{format_revision, print_json, print_warning};
+use crate::cli::output::{print_json, print_warning};
 use crate::cli::runtime::{
     Interruption, deadline_after, run_async, unless_interrupted, wait_for_end_without_suspend,
 };
 use crate::config::{OutputFormat, Settings, parse_positive_duration, snapshot_dir};
 use crate::drill::{DrillError, DrillReport, drill};
 use crate::model::text::printable;
-use crate::model::units::quantity;
 use crate::os::programs;
 use crate::os::signals::Signals;
 use crate::snapshot::{SnapshotMetadata, Verification, list, verify_and_store};
@@ -91,8 +90,8 @@ fn cluster_label(settings: &Settings, file: Option<&Path>) -> Option<String> {
     }
 }
 
-/// The result goes to standard error, unless `format` is JSON. `time_left` is the rest of `--timeout`.
-pub(super) fn run(file: &Path, format: OutputFormat, time_left: Option<Duration>) -> Result<Exit> {
+/// The result goes to standard error, unless `format` is JSON. `time_left` is the value of `--timeout`.
+fn run(file: &Path, format: OutputFormat, time_left: Option<Duration>) -> Result<Exit> {
     let outcome = run_async(async {
         // A signal drops the cluster, which stops its processes and removes its directory.
         // The started etcd would go on running while this program is suspended.
@@ -115,12 +114,7 @@ pub(super) fn run(file: &Path, format: OutputFormat, time_left: Option<Duration>
     }
     let report = report.map_err(|e| eyre!("{name}: {e}"))?;
     match format {
-        OutputFormat::Table => stderr_line!(
-            "{name}: etcd {} started from it, with revision {}, {} and the same hash",
-            report.version,
-            format_revision(report.revision),
-            quantity(report.keys, "key")
-        ),
+        OutputFormat::Table => stderr_line!("{name}: {report}"),
         OutputFormat::Json | OutputFormat::Jsonl => print_json(&report)?,
     }
     Ok(Exit::Done)

@@ -15,7 +15,7 @@ use super::get::SnapshotGetArgs;
 use super::verify::open_unless_damaged;
 use crate::cli::exit::Exit;
 use crate::cli::output::key::KeyForm;
-use crate::cli::output::print;
+use crate::cli::output::{make_stdout_private, print};
 use crate::config::OutputFormat;
 use crate::kubernetes::{
     DecodedObject, ExportNote, apply_position, export_object, reason_to_leave_out, to_yaml,
@@ -179,6 +179,9 @@ impl NamespaceExporter<'_> {
             (r#"{"apiVersion":"v1","kind":"List","items":["#, ",", "]}\n")
         };
         let mut before = "";
+        if entries.iter().any(|entry| entry.resource == "secrets") {
+            make_stdout_private();
+        }
         print(start)?;
         for entry in entries {
             for manifest in self.export(entry, &mut ExportReport::default())? {

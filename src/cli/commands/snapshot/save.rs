@@ -7,7 +7,6 @@ use color_eyre::Result;
 use color_eyre::eyre::eyre;
 
 use super::copy::{self, CopyArgs, CopyOutcome, CopyTarget};
-use super::drill;
 use super::waiting::{AfterWait, path_timeout, wait_for_first_member, wait_for_path};
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::NextStep;
@@ -28,6 +27,7 @@ use crate::model::text::quoted_path;
 use crate::model::{ClusterEvidence, ClusterId, sentence};
 use crate::ops::journal::history::call_with_timeout;
 use crate::ops::journal::operation::Operation;
+use crate::ops::operations::snapshot::drill_check::DrillOutcome;
 use crate::ops::plan::conditions::Refusal;
 use crate::ops::plan::planner::PlanError;
 use crate::ops::plan::run_options::RunOptions;
@@ -44,7 +44,7 @@ pub struct SaveArgs {
     /// A file, a directory for a generated name, or - for standard output [default: --snapshot-dir]
     #[arg(value_hint = ValueHint::AnyPath)]
     pub path: Option<PathBuf>,
-    /// The member, by name, id or endpoint [default: a healthy follower without a lag]
+    /// The member, by name, id or endpoint [default: that of --endpoints, or a follower without a lag]
     #[arg(long, value_name = "MEMBER")]
     pub member: Option<String>,
     /// How to verify it: fast checks the checksum and the most important pages, full every byte, drill also
@@ -84,7 +84,7 @@ impl SaveArgs {
         matches!(exit, Exit::Unreachable) && !self.run.dry_run
     }
 
-    /// Fails before the save if the copy or the drill after it cannot run.
+    /// Fails before the save if the copy or the drill cannot run.
     pub fn check_later_steps(&self) -> Result<()> {
         if self.verify == VerifyChoice::Drill {
             require_linux("--verify drill", "use --verify full, or run it on a Linux host")?;
@@ -132,34 +132,13 @@ pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &SaveArgs) -> 
             warn_if_unwritten(write_stdout(&format!("{}\n", file.display())).map_err(Into::into));
         }
         let mut held_copy = None;
-        // The copy comes first, because a slow drill can use up the timeout.
-        if let Some(target) = args.copy_to.clone() {
+        let may_copy = report_drill(&mut run, file, args.copy_to.is_some());
+        if let Some(target) = args.copy_to.clone()
+            && may_copy
+        {
             let timeout = deadline.map(Deadline::time_left);
             let args = CopyArgs { file: file.clone(), target, timeout, no_hold: args.no_hold };
-            let outcome = copy::copy(&args, OutputFormat::Table);
-            match outcome {
-                Ok(CopyOutcome::Copied { held, unheld_loss }) => {
-                    held_copy = held;
-                    warn_of_loss_in_copy(&run, unheld_loss);
-                }
-                Ok(CopyOutcome::Signal(number)) => {
-                    add_outcome(&mut run, "the copy", Ok(Exit::Signal(number)));
-                }
-                Err(e) => {
-                    add_outcome(
-                        &mut run,
-                        "the copy",
-                        Err(eyre!(sentence!("{e:#}; {}", args.retry_advice()))),
-                    );
-                }
-            }
-        }
-        if args.verify == VerifyChoice::Drill && !matches!(run.exit, Exit::Signal(_)) {
-            add_outcome(
-                &mut run,
-                "the restore drill",
-                drill::run(file, OutputFormat::Table, deadline.map(Deadline::time_left)),
-            );
+            held_copy = copy_after_save(&mut run, &args);
         }
         if !args.no_hold {
             report_data_loss(&mut run, file, held_copy.as_ref());
@@ -172,6 +151,9 @@ pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &SaveArgs) -> 
     if run.exit == Exit::Done && !run.is_pruned {
         let reason = "the snapshot was saved, but not all old ones could be removed";
         run.set_result(Exit::Failed, RunResult::Failed, reason);
+    }
+    if run.operation.as_ref().is_some_and(Operation::has_snapshot_without_leader) && run.exit == Exit::Done {
+        run.set_result(Exit::Failed, RunResult::SavedWithoutLeader, describe_missing_leader(settings));
     }
     // One document with the final state, after pruning and the drill.
     match (format, file.as_deref().map(SnapshotMetadata::read_valid)) {
@@ -198,7 +180,11 @@ fn save(
     name: Option<&str>,
     deadline: Option<Deadline>,
 ) -> Result<CommandRun> {
-    let verify = if args.verify == VerifyChoice::Fast { VerifyLevel::Fast } else { VerifyLevel::Full };
+    let verify = match args.verify {
+        VerifyChoice::Fast => VerifyLevel::Fast,
+        VerifyChoice::Full => VerifyLevel::Full,
+        VerifyChoice::Drill => VerifyLevel::Drill,
+    };
     let request = |view: &ClusterEvidence| {
         let member = args.member.as_ref().map(|m| find_member(view, m)).transpose()?;
         Ok(PlanRequest::Snapshot { member, directory: directory.into(), name: name.map(Into::into), verify })
@@ -217,15 +203,61 @@ fn warn_of_many_holds(directory: PathBuf) {
     }
 }
 
-fn add_outcome(run: &mut CommandRun, step: &str, outcome: Result<Exit>) {
-    let exit = outcome.unwrap_or_else(|e| {
-        failure!("{e:#}");
-        Exit::Failed
-    });
-    if exit != Exit::Done {
-        let reason = format!("the snapshot was saved and verified, but {step} failed");
-        run.set_result(exit, RunResult::Failed, reason);
+/// Returns false if the snapshot has failed its drill, and so must not be copied.
+fn report_drill(run: &mut CommandRun, file: &Path, has_copy: bool) -> bool {
+    let stats = run.operation.as_ref().and_then(Operation::snapshot_stats);
+    let Some(outcome) = stats.and_then(|stats| stats.drill.clone()) else { return true };
+    match *outcome {
+        DrillOutcome::Passed(report) => stderr_line!("{}: {report}", file.display()),
+        DrillOutcome::NotRun(reason) => {
+            failure!("{reason}");
+            let reason = "the snapshot was saved and verified, but the restore drill could not run";
+            run.set_result(Exit::Failed, RunResult::Failed, reason);
+        }
+        DrillOutcome::Failed(reason) => {
+            let copy = if has_copy { ", and was not copied" } else { "" };
+            let reason = format!(
+                "the new snapshot has not passed the restore drill: {reason}. It has replaced no good \
+                 snapshot{copy}"
+            );
+            let next = harmless!("check the file on another host")
+                .by_shell(format!("etcdtop snapshot drill {}", quoted_path(file)))
+                .then(harmless!("save with --verify full on this host").only_if("if it passes only there"))
+                .then(harmless!("save another member with --member").only_if("if it fails there too"));
+            let exit = run.signal.map_or(Exit::Failed, Exit::Signal);
+            run.set_result(exit, RunResult::Failed, Refusal::new(reason, next));
+            return false;
+        }
     }
+    true
+}
+
+/// Returns the file that the copy has held at its target.
+fn copy_after_save(run: &mut CommandRun, args: &CopyArgs) -> Option<HeldSnapshot> {
+    let exit = match copy::copy(args, OutputFormat::Table) {
+        Ok(CopyOutcome::Copied { held, unheld_loss }) => {
+            warn_of_loss_in_copy(run, unheld_loss);
+            return held;
+        }
+        Ok(CopyOutcome::Signal(number)) => Exit::Signal(number),
+        Err(e) => {
+            failure!("{:#}", eyre!(sentence!("{e:#}; {}", args.retry_advice())));
+            Exit::Failed
+        }
+    };
+    run.set_result(exit, RunResult::Failed, "the snapshot was saved and verified, but the copy failed");
+    None
+}
+
+/// The result of a save from a member without a leader. It is also the first step after a lost quorum, so
+/// it must not read as a failure.
+pub(super) fn describe_missing_leader(settings: &Settings) -> Refusal {
+    let next = harmless!("find the cause").by_etcdtop("diagnose").only_if("if you do not know why");
+    Refusal::new(
+        "the snapshot is complete: keep it. Its member has no leader, so other members may have newer \
+         writes. It does not count as a new backup, and the exit code is 1",
+        next.with_flags(&settings.connection_flags(&settings.endpoints.value)),
+    )
 }
 
 /// Prints nothing if the save has printed the data loss already.
@@ -267,7 +299,8 @@ fn advise_on_data_loss(held: &Path, new: &Path) -> NextStep {
         .then(Change::new("remove it").only_if("when you no longer need that file"))
 }
 
-/// The newest snapshot of a cluster for the metrics file. `just_saved` is the newest one.
+/// The newest snapshot of a cluster for the metrics file. `just_saved` is the newest one, unless its member
+/// had no leader: such a snapshot must not silence the alert for an old backup.
 /// Without it, the result is unknown if the directory has snapshots of two clusters with this id.
 fn newest_snapshot(
     directory: &Path,
@@ -281,7 +314,7 @@ fn newest_snapshot(
         Err(_) => return NewestSnapshot::Unknown,
     };
     if let Some(file) = just_saved {
-        let found = saved.iter().find(|s| s.path == file);
+        let found = saved.iter().find(|s| s.path == file && !s.has_no_leader());
         return found.map_or(NewestSnapshot::Unknown, |found| with_holds(found, &saved));
     }
     if saved.is_empty() {
@@ -292,7 +325,11 @@ fn newest_snapshot(
         return NewestSnapshot::Unknown;
     }
     mark_other_clusters(&mut saved, cluster, name, None);
-    newest(&saved, cluster).map_or(NewestSnapshot::Missing, |found| with_holds(found, &saved))
+    match newest(&saved, cluster) {
+        Some(found) if found.has_no_leader() => NewestSnapshot::Unknown,
+        Some(found) => with_holds(found, &saved),
+        None => NewestSnapshot::Missing,
+    }
 }
 
 fn with_holds(newest: &SavedSnapshot, saved: &[SavedSnapshot]) -> NewestSnapshot {

@@ -9,16 +9,17 @@ use color_eyre::Result;
 use color_eyre::eyre::{OptionExt, WrapErr, eyre};
 use rustix::fs::{FileType, fstat};
 
-use super::save::{SaveArgs, VerifyChoice};
+use super::save::{SaveArgs, VerifyChoice, describe_missing_leader};
 use super::waiting::{AfterWait, wait_for_first_member};
 use crate::cli::connect::{PolledCluster, access, describe_change, read_journal, warn};
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
 use crate::cli::headless::command_run::NOT_SAVED;
+use crate::cli::headless::election::wait_for_leader;
 use crate::cli::headless::member_names::find_member;
 use crate::cli::headless::prepare::{add_host_evidence, require_reachable};
 use crate::cli::headless::text::print_warnings;
-use crate::cli::output::{activity_line, write_refusal};
+use crate::cli::output::{TextReport, Tone, activity_line, add_message, make_stdout_private, write_refusal};
 use crate::cli::runtime::{
     Deadline, Interruption, deadline_after, run_async, unless_interrupted, wait_for_end,
 };
@@ -26,6 +27,7 @@ use crate::config::Settings;
 use crate::diagnose::Diagnoser;
 use crate::keys::KeyReader;
 use crate::model::sentence;
+use crate::ops::operations::snapshot::source::has_no_leader;
 use crate::ops::operations::snapshot::stream::write_to_output;
 use crate::ops::plan::conditions::Refusal;
 use crate::ops::plan::planner::{PlanError, PlanInput, plan};
@@ -104,6 +106,7 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     let member = args.member.as_ref().map(|m| find_member(&view, m)).transpose()?;
     let request =
         PlanRequest::Snapshot { member, directory: ".".into(), name: None, verify: VerifyLevel::Fast };
+    let view = wait_for_leader(&poller, view, member, &args.run).await;
     let view = add_host_evidence(&poller.handle(), view, &request).await;
     let findings = Diagnoser::findings_for_plan(&view);
     let history = read_journal(&view).unwrap_or_default();
@@ -122,6 +125,7 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
         return Ok(Exit::Done);
     }
     let member = KeyReader { poll: poller.handle(), dialer }.connect_to(source).await?;
+    make_stdout_private();
     let output = File::from(std::io::stdout().as_fd().try_clone_to_owned()?);
     let written = tokio::select! {
         written = write_to_output(&member.connection, output, member.db_size) => written,
@@ -133,11 +137,18 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
          {sha256}. To check its pages, use etcdtop snapshot verify on the stored file",
         member.name
     );
-    if args.no_hold {
-        return Ok(Exit::Done);
+    if let Some(change) = describe_change(&view)
+        && !args.no_hold
+    {
+        let reason = sentence!("the snapshot was saved, but {}", change.reason);
+        write_refusal("error", &Refusal { reason, ..change });
+        return Ok(Exit::Failed);
     }
-    let Some(change) = describe_change(&view) else { return Ok(Exit::Done) };
-    let reason = sentence!("the snapshot was saved, but {}", change.reason);
-    write_refusal("error", &Refusal { reason, ..change });
-    Ok(Exit::Failed)
+    if has_no_leader(&view, source) {
+        let mut text = TextReport::default();
+        add_message(&mut text, Tone::Warning, "saved", &describe_missing_leader(settings));
+        text.print_on_stderr();
+        return Ok(Exit::Failed);
+    }
+    Ok(Exit::Done)
 }

@@ -123,6 +123,12 @@ fn details(state: &State, saved: &SavedSnapshot) -> Vec<(&'static str, StyledLin
     if let Some(hold) = &saved.hold {
         fields.push(field("held", format!("after it, {}", hold.loss), WARNING));
     }
+    if saved.has_no_leader() {
+        fields.push(field("source", "a member without a leader: newer writes may be missing", WARNING));
+    }
+    if let Some(point) = saved.metadata.as_ref().and_then(|metadata| metadata.rollback) {
+        fields.push(field("kept", format!("from {point}"), PLAIN));
+    }
     if let Some(result) = result {
         let elapsed = time_between(result.at, state.shown.data_time);
         if !has_damages {

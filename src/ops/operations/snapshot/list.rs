@@ -20,7 +20,9 @@ use crate::model::{
 use crate::ops::journal::history::{self, OperationHistory};
 use crate::os::mounts;
 use crate::poll::PollHandle;
-use crate::snapshot::{DirectoryListing, SavedSnapshot, list, mark_other_clusters, newest, read_snapshot};
+use crate::snapshot::{
+    DirectoryListing, SavedSnapshot, is_outdated, list, mark_other_clusters, newest, read_snapshot,
+};
 
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 /// A search for a record in so many keys delays the writes of a member for about 0.2 s.
@@ -243,10 +245,11 @@ pub fn restore_candidates(
     context: Option<&str>,
     change: Option<&ClusterChange>,
 ) -> Vec<DataCopy> {
-    let saved = saved.iter().filter(|s| !s.is_of_other_context(context));
-    let last = saved.clone().filter(|s| is_good(s, cluster, change)).max_by_key(|s| s.taken_at);
+    let own = saved.iter().filter(|s| !s.is_of_other_context(context));
+    let good = own.clone().filter(|s| is_good(s, cluster, change) && !is_outdated(s, saved));
+    let last = good.max_by_key(|s| s.taken_at);
     let mut candidates = Vec::new();
-    for snapshot in saved.filter(|s| !s.is_damaged) {
+    for snapshot in own.filter(|s| !s.is_damaged) {
         let Some(revision) = candidate_revision(snapshot, cluster, last) else { continue };
         candidates.push(DataCopy {
             path: snapshot.path.clone(),

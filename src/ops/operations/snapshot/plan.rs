@@ -1,25 +1,22 @@
 //! Plans a snapshot: the member, the file and its directory.
 //! Also warns before a dangerous plan if the last snapshot is old.
 //!
-//! A snapshot needs only a member that responds, and a directory with enough space. Unless the user names the
-//! member, etcdtop prefers, in this order: the data of the majority, a voter, a healthy member, a member
-//! without a lag, a follower, and the lowest latency.
-//!
-//! Example: m1 leads, m2 has a lag of 5,000 entries, and m3 is down. The snapshot is saved from m1.
+//! A snapshot needs only a member that responds, and a directory with enough space.
 
 use std::path::Path;
 use std::time::Duration;
 
+use super::source::{choose_source, has_different_data, has_no_leader};
 use super::{TIME_IN_NAME, VerifyLevel};
 use crate::advice::change::{Change, harmless};
 use crate::diagnose::MAX_SNAPSHOT_AGE;
 use crate::model::text::{quoted_path, shell_quoted};
 use crate::model::units::{age, thousands, time_between};
-use crate::model::{ClusterEvidence, MemberId, MemberView, Role, sentence};
+use crate::model::{ClusterEvidence, MemberId, MemberView, sentence};
 use crate::ops::journal::history::PastOperation;
 use crate::ops::plan::builder::{PlanBuilder, PlanError};
 use crate::ops::plan::conditions::Condition::{self, Failed, Met};
-use crate::ops::plan::conditions::{MAX_LAG, has_caught_up, not_yet, removed, wait_or_diagnose};
+use crate::ops::plan::conditions::{MAX_LAG, not_yet, removed, wait_or_diagnose};
 use crate::ops::plan::{PlanRequest, Step, StepAction, etcdctl_for_member};
 use crate::ops::table::StepKind;
 use crate::ops::table::properties::SnapshotFirst;
@@ -74,24 +71,11 @@ impl<'a> PlanBuilder<'a> {
     /// Returns whether a member has different data, according to a hash check, a CORRUPT alarm or its
     /// revision.
     pub fn has_different_data(&self, m: &MemberView) -> bool {
-        m.id.is_some_and(|id| self.input.different_data.contains(&id))
-            || self.input.view.has_different_data(m)
+        has_different_data(&self.input.view, m, &self.input.different_data)
     }
 
-    /// Returns the healthiest follower that has caught up, or else any member that responds.
-    /// Members with different data come last.
     pub fn snapshot_source(&self) -> Option<&'a MemberView> {
-        let responding = self.input.view.responding().filter(|m| m.listed && m.id.is_some());
-        responding.min_by_key(|m| {
-            (
-                self.has_different_data(m),
-                m.learner,
-                !m.state.is_healthy(),
-                !has_caught_up(&self.input.view, m),
-                m.role == Role::Leader,
-                m.latency,
-            )
-        })
+        choose_source(&self.input.view, None, &self.input.different_data)
     }
 
     pub fn snapshot(
@@ -101,10 +85,7 @@ impl<'a> PlanBuilder<'a> {
         name: Option<&str>,
         verify: VerifyLevel,
     ) -> Result<(), PlanError> {
-        let source = match member {
-            Some(id) => self.input.view.member(id),
-            None => self.snapshot_source(),
-        };
+        let source = choose_source(&self.input.view, member, &self.input.different_data);
         let source = source.ok_or("no member responds, so no snapshot can be saved")?;
         self.plan.title = sentence!("Snapshot{}", self.of_cluster());
         self.add_consequence(
@@ -117,6 +98,10 @@ impl<'a> PlanBuilder<'a> {
             return Ok(());
         }
         self.pass(sentence!("{} responds", source));
+        if has_no_leader(&self.input.view, source) {
+            self.warn("the snapshot may lack the newest writes: its member has no leader");
+            return Ok(());
+        }
         match source.lag {
             Some(..=MAX_LAG) => self.pass("it has caught up with the leader"),
             Some(lag) => self.warn(format!(
@@ -177,7 +162,9 @@ impl<'a> PlanBuilder<'a> {
         let path = shell_quoted(&file.display().to_string());
         let etcdctl = etcdctl_for_member(&self.input.view, id, &format!("snapshot save {path}"));
         let hold_policy = self.input.options.hold_policy;
-        let action = StepAction::Snapshot { member: id, file, numbered: name.is_none(), verify, hold_policy };
+        let before = self.plan.request.properties().rollback_of;
+        let numbered = name.is_none();
+        let action = StepAction::Snapshot { member: id, file, numbered, verify, hold_policy, before };
         let title = sentence!("save a snapshot of {}", source);
         let step = Step::new(action, title, etcdctl);
         self.plan.steps.push(Step { before: source.db_size(), ..step });

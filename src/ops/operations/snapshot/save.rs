@@ -1,5 +1,6 @@
 //! Saves a snapshot of a member into a file, which gets its final name only when it is complete and verified.
 
+use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,8 +8,10 @@ use std::time::Duration;
 use std::{fs, io};
 
 use super::TIME_IN_NAME;
+use super::drill_check::{self, DrillOutcome};
 use super::list::name_in_metadata;
 use super::partial_file::{PartFile, SaveHandle};
+use super::source::has_no_leader;
 use super::stream::copy;
 use super::writer::{DiskLimits, SnapshotWriter, WrittenSnapshot, disk_error, internal_error};
 use crate::etcd::EtcdError;
@@ -25,9 +28,10 @@ use crate::os::files::{self, directory_of};
 use crate::os::{Directory, PathRule};
 use crate::poll::PollHandle;
 use crate::snapshot::{
-    DirectoryError, DirectorySpace, HoldPolicy, LeafScanner, LeafSummaries, MIN_PARTIAL_FILE_AGE,
-    MetadataMember, NewSnapshot, Snapshot, SnapshotError, SnapshotMetadata, SnapshotOrigin, Verification,
-    check_directory, cluster_in_name, remove_partial_file, rename_part, verify_fast, verify_streamed,
+    DRILL_FAILED_SUFFIX, DirectoryError, DirectorySpace, HoldPolicy, LeafScanner, LeafSummaries,
+    MIN_PARTIAL_FILE_AGE, MetadataMember, NewSnapshot, RiskyOperation, RollbackPoint, Snapshot,
+    SnapshotError, SnapshotMetadata, SnapshotOrigin, Verification, check_directory, cluster_in_name,
+    remove_partial_file, rename_part, verify_fast, verify_streamed,
 };
 
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,6 +42,8 @@ pub(in crate::ops) struct SaveOptions {
     pub numbered: bool,
     pub verify: VerifyLevel,
     pub hold_policy: HoldPolicy,
+    /// The snapshot is the rollback point of this operation.
+    pub before: Option<RiskyOperation>,
 }
 
 /// Saves a snapshot of `member`, which the connection leads to. The output has the path and a summary.
@@ -63,7 +69,7 @@ pub(in crate::ops) async fn send(
     };
 
     progress.send_replace(Progress::Verifying);
-    let metadata = unverified_metadata(&view, member, &written);
+    let metadata = unverified_metadata(&view, member, &written, options.before);
     let WrittenSnapshot { file: locked_file, summaries, .. } = written;
     let is_cancelled = Arc::clone(&handle.is_cancelled);
     let poll = call.poll.clone();
@@ -93,7 +99,7 @@ async fn start_writer(
     run_blocking(move || {
         let (part, opened) = if numbered { open_free(&file, db_size)? } else { open(&file, db_size)? };
         let part_path = part.path.clone();
-        let scanner = if verify == VerifyLevel::Full { LeafScanner::new(&part.directory) } else { None };
+        let scanner = if verify == VerifyLevel::Fast { None } else { LeafScanner::new(&part.directory) };
         *part_slot = Some(part);
         let limits = DiskLimits::new(&opened, db_size);
         Ok(SnapshotWriter::start(opened, part_path, limits, scanner))
@@ -107,6 +113,7 @@ fn unverified_metadata(
     view: &ClusterEvidence,
     member: MemberId,
     written: &WrittenSnapshot,
+    before: Option<RiskyOperation>,
 ) -> SnapshotMetadata {
     let status = view.member(member).and_then(|m| m.status.as_ref());
     let members = view.members.iter().filter(|m| m.listed).map(|m| MetadataMember {
@@ -134,6 +141,8 @@ fn unverified_metadata(
         verified: Verification::Unknown,
         last_drill_at: None,
         is_after_change: view.alarming_change().is_some(),
+        has_no_leader: view.member(member).is_some_and(|m| has_no_leader(view, m)),
+        rollback: before.map(RollbackPoint::new),
     }
 }
 
@@ -247,19 +256,27 @@ fn finalize(
     summaries: Option<&LeafSummaries>,
     is_cancelled: &Arc<AtomicBool>,
 ) -> Result<StepStats, EtcdError> {
-    let opened =
-        part.directory.open_file(&part.path).map_err(|e| disk_error("cannot read", &part.path, &e))?;
-    let snapshot = Snapshot::from_file(opened, &part.path, Arc::clone(is_cancelled)).map_err(read_error)?;
+    let snapshot = read_part(part, is_cancelled)?;
     verify_contents(&snapshot, options.verify, summaries, &mut metadata)?;
+    if is_cancelled.load(Ordering::Relaxed) {
+        return Err(EtcdError::Cancelled { reason: "cancelled".into() });
+    }
+    // From here on, a cancellation ends only the drill. A verified snapshot is too valuable to remove.
+    let warnings = RefCell::new(Vec::new());
+    let mut drill = None;
+    if options.verify == VerifyLevel::Drill {
+        let warn = |text: &str| warnings.borrow_mut().push(Sentence::from(text));
+        drill = drill_check::run(read_part(part, is_cancelled)?, &mut metadata, is_cancelled, warn);
+    }
 
     let mut file = part.path.with_extension("");
     if options.numbered {
         file = with_revision(&part.directory, &with_time(&file, metadata.taken_at), metadata.revision);
     }
-    metadata.file = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    if is_cancelled.load(Ordering::Relaxed) {
-        return Err(EtcdError::Cancelled { reason: "cancelled".into() });
+    if matches!(drill, Some(DrillOutcome::Failed(_))) {
+        file = files::with_suffix(&file, DRILL_FAILED_SUFFIX);
     }
+    metadata.file = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
     if !part.exists() {
         let reason = format!("another process has replaced {}", part.path.display());
         return Err(EtcdError::LocalFile { reason });
@@ -277,15 +294,26 @@ fn finalize(
     let report =
         rename_part(&part.directory, &part.path, &new).map_err(|e| disk_error("cannot name", &file, &e))?;
     let note = summary(&file, &metadata);
-    let note = Sentence::join([vec![Sentence::from(note)], report.warnings].concat(), "; warning: ");
+    let note = Sentence::join(
+        [vec![Sentence::from(note)], warnings.take(), report.warnings].concat(),
+        "; warning: ",
+    );
     Ok(StepStats {
         note: Some(note),
         file: Some(file.clone()),
         held: report.held.map(Box::new),
         unheld_loss: report.unheld_loss,
         is_first_snapshot: report.is_first,
+        has_no_leader: metadata.has_no_leader,
+        drill: drill.map(Box::new),
         ..StepStats::default()
     })
+}
+
+fn read_part(part: &PartFile, is_cancelled: &Arc<AtomicBool>) -> Result<Snapshot, EtcdError> {
+    let opened =
+        part.directory.open_file(&part.path).map_err(|e| disk_error("cannot read", &part.path, &e))?;
+    Snapshot::from_file(opened, &part.path, Arc::clone(is_cancelled)).map_err(read_error)
 }
 
 /// Fails if the database is damaged. Adds the revision and the other results to `metadata`.
@@ -302,7 +330,7 @@ fn verify_contents(
             metadata.verified = Verification::Fast;
             report.damages
         }
-        VerifyLevel::Full => {
+        VerifyLevel::Full | VerifyLevel::Drill => {
             let report = verify_streamed(snapshot, summaries).map_err(read_error)?;
             metadata.revision = report.status.revision;
             metadata.verified = Verification::Full;
@@ -321,8 +349,10 @@ fn summary(file: &Path, metadata: &SnapshotMetadata) -> String {
     let keys =
         metadata.status.as_ref().map(|s| format!(", {}", quantity(s.total_key, "key"))).unwrap_or_default();
     let verified = if metadata.verified == Verification::Fast { "checksum" } else { "every byte" };
+    let kept = metadata.rollback.map(|point| format!("; retention keeps it until {}", point.end()));
+    let kept = kept.unwrap_or_default();
     format!(
-        "{} in {}, revision {}{keys}, etcd hash {}, {verified} verified",
+        "{} in {}, revision {}{keys}, etcd hash {}, {verified} verified{kept}",
         metadata.size,
         file.display(),
         format_revision(metadata.revision),

@@ -17,6 +17,8 @@ fn snapshot(hours_ago: u64, cluster: u64, is_verified: bool) -> SavedSnapshot {
         file_sha256: String::new(),
         last_drill_at: None,
         is_after_change: false,
+        has_no_leader: false,
+        rollback: None,
         keys_without_lease: None,
         loss_count: 0,
         size: Bytes(0),
@@ -48,6 +50,29 @@ fn kept(saved: &[SavedSnapshot], policy: RetentionPolicy) -> Vec<String> {
     let decisions = apply_retention(saved, policy);
     let kept = decisions.iter().filter(|(_, reason)| reason.is_some());
     kept.map(|(s, _)| s.path.display().to_string()).collect()
+}
+
+#[test]
+fn fallbacks_displace_only_each_other() {
+    let mut saved: Vec<_> = (0..6).map(|h| snapshot(h, 1, true)).collect();
+    saved[0].path = "/1-0.db.drill-failed".into();
+    for fallback in &mut saved[1..3] {
+        fallback.metadata.as_mut().unwrap().has_no_leader = true;
+    }
+    assert_eq!(kept(&saved, TWO), ["/1-0.db.drill-failed", "/1-1.db", "/1-3.db", "/1-4.db"]);
+    assert_eq!(kept(&saved[..3], LAST), ["/1-0.db.drill-failed"]);
+    // Later snapshots displace them.
+    saved[5].metadata.as_mut().unwrap().has_no_leader = true;
+    assert_eq!(kept(&saved[3..], TWO), ["/1-3.db", "/1-4.db"]);
+}
+
+#[test]
+fn snapshot_without_a_leader_is_the_newest_only_if_no_other_has_later_writes() {
+    let mut saved = [snapshot(0, 1, true), snapshot(1, 1, true)];
+    saved[0].metadata.as_mut().unwrap().has_no_leader = true;
+    assert_eq!(crate::snapshot::newest(&saved, ClusterId(1)), Some(&saved[0]));
+    saved[1].metadata.as_mut().unwrap().revision = Revision(2);
+    assert_eq!(crate::snapshot::newest(&saved, ClusterId(1)), Some(&saved[1]));
 }
 
 #[test]

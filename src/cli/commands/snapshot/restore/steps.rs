@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueHint};
 use color_eyre::Result;
+use itertools::Itertools;
 use tokio::time::{Instant, timeout};
 
 use super::text::{format_plan, format_result, print_failure, print_refusal, print_success};
@@ -12,7 +13,7 @@ use crate::cli::headless::confirmation::Confirmation;
 use crate::cli::headless::plan_layout::PlanForm;
 use crate::cli::headless::text::{LONG_STEP, time_label};
 use crate::cli::output::{Tone, activity_line, print_row, print_warning};
-use crate::config::Settings;
+use crate::config::{Settings, journal_directory, snapshot_dir};
 use crate::host::static_pods::MANIFEST_DIRECTORY;
 use crate::model::units::{age, latency};
 use crate::ops::engine::launch::access_mode;
@@ -104,6 +105,7 @@ pub async fn check_and_restore(
         }
         Err(e) => return print_failure(settings, &report, Exit::Failed, &e.to_string().into()),
     };
+    keep_earlier_snapshots(settings, restore);
     while let Some(step) = run.next_step() {
         let title = format!("step {} of {}: {}", report.steps_done + 1, steps.len(), step.title());
         match run_step(&mut run, &title).await {
@@ -124,6 +126,15 @@ pub async fn check_and_restore(
     print_success(settings, &report, &format_result(&report, report.describe_result()))?;
     run.finish()?;
     Ok(Exit::Done)
+}
+
+fn keep_earlier_snapshots(settings: &Settings, restore: &MemberRestore) {
+    let warn = |text: &str| print_warning(text);
+    let (point, files) = restore.keep_earlier_snapshots(&journal_directory(), &snapshot_dir(settings), warn);
+    if !files.is_empty() {
+        let files = files.iter().map(|file| file.display()).join(" and ");
+        print_row(Tone::Quiet, "kept", format!("retention keeps {files} until {}", point.end()));
+    }
 }
 
 /// Prints a row when the step ends.

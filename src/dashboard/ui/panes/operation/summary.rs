@@ -266,6 +266,9 @@ fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<S
     }
     parts.extend(operation.result_notes().map(Sentence::from));
     parts.extend(saved_snapshot(operation));
+    if operation.has_snapshot_without_leader() {
+        parts.push("it may lack the newest writes: its member had no leader".into());
+    }
     parts.extend(longest_stall(state, &progress));
     parts
 }
