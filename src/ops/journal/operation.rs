@@ -178,7 +178,7 @@ impl Operation {
     pub(crate) fn safe_point(&self) -> Sentence {
         let point = self.safe_point_with(|step| step.title.clone());
         match self.current().map(|(_, step, _)| step.action.properties().safe_point) {
-            Some(SafePoint::NowWithoutFile) => point.with("; its partial file is removed"),
+            Some(SafePoint::NowWithoutFile) => point.with("; it leaves no partial file"),
             _ => point,
         }
     }
