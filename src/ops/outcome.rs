@@ -133,7 +133,7 @@ pub struct StepStats {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held: Option<Box<HeldSnapshot>>,
     #[serde(skip)]
-    pub unheld_loss: Option<UnheldLoss>,
+    pub unheld_loss: Option<Box<UnheldLoss>>,
     /// The directory had no snapshot of the cluster, so it could not show a data loss.
     #[serde(skip)]
     pub is_first_snapshot: bool,

@@ -263,7 +263,7 @@ pub(super) fn describe_missing_leader(settings: &Settings) -> Refusal {
 /// Prints nothing if the save has printed the data loss already.
 fn warn_of_loss_in_copy(run: &CommandRun, loss: Option<UnheldLoss>) {
     let Some(stats) = run.operation.as_ref().and_then(Operation::snapshot_stats) else { return };
-    if let (None, Some(loss)) = (stats.unheld_loss, loss) {
+    if let (None, Some(loss)) = (&stats.unheld_loss, loss) {
         warning!("{loss}");
     }
 }

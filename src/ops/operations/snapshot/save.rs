@@ -302,7 +302,7 @@ fn finalize(
         note: Some(note),
         file: Some(file.clone()),
         held: report.held.map(Box::new),
-        unheld_loss: report.unheld_loss,
+        unheld_loss: report.unheld_loss.map(Box::new),
         is_first_snapshot: report.is_first,
         has_no_leader: metadata.has_no_leader,
         drill: drill.map(Box::new),
