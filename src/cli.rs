@@ -84,7 +84,7 @@ pub fn run(cli: &Cli) -> Exit {
         output::postpone_messages();
     }
     let exit = run_command(cli).unwrap_or_else(|error| report_error(cli, &error));
-    output::warn_about_hung_mounts();
+    output::warn_about_files();
     output::activity_line::stop();
     output::print_postponed_messages();
     logging::flush();
@@ -95,7 +95,7 @@ pub fn run(cli: &Cli) -> Exit {
 
 /// Prints the error, notes it in `--metrics-file`, and returns its exit code.
 fn report_error(cli: &Cli, error: &Report) -> Exit {
-    output::warn_about_hung_mounts();
+    output::warn_about_files();
     output::write_error(error);
     if let Some(Command::Snapshot { command: SnapshotCommand::Save(args) }) = &cli.command
         && args.json_error

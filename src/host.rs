@@ -42,6 +42,7 @@ pub use inspect::exit_error::apply_logged_error;
 pub(crate) use inspect::file_times::has_changed_files;
 pub use inspect::member::{inspect_files, inspect_host};
 pub(crate) use inspect::other_directory::member_with_other_directory;
+pub(crate) use inspect::tunnel::may_be_tunnel;
 pub(crate) use inspect::upgrade::inspect_for_upgrade;
 #[cfg(test)]
 pub(crate) use log::sample::sample_log;

@@ -44,5 +44,7 @@ mod resolver;
 pub mod sandbox;
 pub mod snapshot;
 #[cfg(test)]
+mod stored_samples;
+#[cfg(test)]
 pub(crate) mod testing;
 mod wal_replay;

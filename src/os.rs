@@ -14,6 +14,7 @@ pub mod mounts;
 mod paths;
 pub mod programs;
 pub mod signals;
+pub mod stored;
 pub mod traffic;
 
 use std::time::Duration;
@@ -43,6 +44,11 @@ pub struct NeedsLinuxError {
 /// Fails on macOS, with a message that names the feature and the next step.
 pub fn require_linux(feature: &'static str, next_step: &'static str) -> Result<(), NeedsLinuxError> {
     if IS_LINUX { Ok(()) } else { Err(NeedsLinuxError { feature, next_step }) }
+}
+
+/// Returns the warnings since the last call: mounts that hang, and stored files that cannot be read.
+pub fn take_warnings() -> Vec<String> {
+    mounts::take_warnings().into_iter().chain(stored::take_warnings()).collect()
 }
 
 /// Reads a clock that cannot be set. Unlike `Instant`, it goes on while the host sleeps.

@@ -11,7 +11,7 @@ use super::global_args::GlobalArgs;
 use super::plugin;
 use super::runtime::DIRECTORY_TIMEOUT;
 use crate::advice::change::Change;
-use crate::cli::output::{set_color, warn_about_hung_mounts};
+use crate::cli::output::{set_color, warn_about_files};
 use crate::config::{
     HostFiles, Inputs, Origin, OutputFormat, Settings, env, journal_directory, load, load_for_pods,
     load_without_cluster,
@@ -70,7 +70,7 @@ pub fn print_warnings(settings: &Settings) {
     for warning in &settings.warnings {
         warning!("{warning}");
     }
-    warn_about_hung_mounts();
+    warn_about_files();
 }
 
 /// Prints the warnings, and the cluster that etcdtop has chosen, for a command whose output does not name it.

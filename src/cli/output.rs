@@ -18,7 +18,7 @@ use serde::Serialize;
 
 use crate::config::OutputFormat;
 use crate::model::text::{printable, printable_json, printable_lines, without_credentials};
-use crate::os::{files, mounts};
+use crate::os::{self, files};
 use crate::snapshot::PruneResult;
 
 pub use self::error_reports::install_error_reports;
@@ -92,9 +92,9 @@ pub fn report_removal(result: &PruneResult) -> bool {
     result.kept.is_empty()
 }
 
-/// Names each mount that was skipped since the last call.
-pub fn warn_about_hung_mounts() {
-    for warning in mounts::take_warnings() {
+/// Names each mount that was skipped, and each stored file that was kept aside, since the last call.
+pub fn warn_about_files() {
+    for warning in os::take_warnings() {
         warning!("{warning}");
     }
 }

@@ -14,5 +14,6 @@ mod places;
 mod retest;
 mod selection;
 mod settings;
+pub(super) mod tunnel;
 pub(super) mod upgrade;
 mod versions;

@@ -16,7 +16,7 @@ pub(super) struct TcpSocket {
     /// A socket that does not listen is connected.
     pub(super) is_listening: bool,
     pub(super) inode: u64,
-    uid: u32,
+    pub(super) uid: u32,
 }
 
 /// Returns the sockets in the network namespace of the process with this directory in `/proc`.

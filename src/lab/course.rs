@@ -9,7 +9,7 @@ use itertools::Itertools;
 use super::scenario::Scenario;
 use super::scenarios::TABLE;
 use crate::model::text::wrap;
-use crate::os::{PathRule, files};
+use crate::os::{PathRule, files, stored};
 
 pub use super::scenarios::PARTS;
 
@@ -28,15 +28,9 @@ pub fn lessons() -> impl Iterator<Item = (usize, &'static Scenario)> {
 pub struct CourseProgress(BTreeSet<String>);
 
 impl CourseProgress {
-    /// Without the file, nothing is solved.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be read or is damaged.
+    /// Without the file, nothing is solved. A file that cannot be read is kept aside.
     pub fn read(file: &Path) -> io::Result<Self> {
-        match files::read_own(file) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
-            bytes => Ok(Self(serde_json::from_slice(&bytes?)?)),
-        }
+        Ok(Self(stored::read_for_update(file)?.unwrap_or_default()))
     }
 
     /// Reads the file again, because another terminal may have changed it, and replaces it in one step.
@@ -84,9 +78,12 @@ mod tests {
 
     #[test]
     fn damaged_progress_is_not_overwritten() {
-        let file = tempfile::NamedTempFile::new().unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("course.json");
         fs::write(&file, "[\"tour").unwrap();
-        assert!(CourseProgress::add(file.path(), "write").is_err());
-        assert_eq!(fs::read_to_string(&file).unwrap(), "[\"tour");
+        CourseProgress::add(&file, "write").unwrap();
+        let entries = fs::read_dir(&directory).unwrap();
+        let texts = entries.map(|entry| fs::read_to_string(entry.unwrap().path()).unwrap());
+        assert_eq!(texts.sorted().collect_vec(), ["[\"tour", "[\"write\"]"]);
     }
 }

@@ -52,7 +52,7 @@ pub(crate) fn read_from_kernel(path: &Path) -> io::Result<Vec<u8>> {
     read_limited(File::open(path)?)
 }
 
-fn read_limited(file: File) -> io::Result<Vec<u8>> {
+pub(super) fn read_limited(file: File) -> io::Result<Vec<u8>> {
     // An empty buffer grows from 32 bytes, with one system call for each size.
     let mut bytes = Vec::with_capacity(4096);
     if file.take(MAX_SIZE + 1).read_to_end(&mut bytes)? as u64 > MAX_SIZE {

@@ -124,7 +124,7 @@ pub fn hung_mounts() -> Vec<HungMount> {
 }
 
 /// Returns a warning for each mount that has started to hang since the last call.
-pub fn take_warnings() -> BTreeSet<String> {
+pub(super) fn take_warnings() -> BTreeSet<String> {
     mem::take(&mut lock(&WARNINGS))
 }
 

@@ -1,31 +1,30 @@
 //! Stores the member list of this host's cluster for the next run.
 //! A control-plane host only knows its own member. If that is down, etcdtop can still reach the others.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::config::{Origin, Settings, state_directory};
 use crate::host::{HostFiles, other_member_urls};
 use crate::model::{ClusterEvidence, Endpoint, ListedMember, MemberView};
-use crate::os::{PathRule, files};
+use crate::os::{files, stored};
 
 /// The path is relative to the state directory of etcdtop.
 const FILE: &str = "members.json";
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct KnownMembers {
+pub(crate) struct KnownMembers {
     /// CA certificates. If the cluster was created again on this host, it has another CA, and its credentials
     /// must not be sent to the old members.
-    authority: String,
-    members: Vec<ListedMember>,
+    pub(crate) authority: String,
+    pub(crate) members: Vec<ListedMember>,
 }
 
 /// Returns the stored members. The result is empty if the user selected the cluster.
 pub(super) fn recall(settings: &Settings) -> Vec<ListedMember> {
     let Some((authority, file)) = authority(settings).zip(file()) else { return Vec::new() };
-    let known = read_json::<KnownMembers>(&file);
+    let known = stored::read::<KnownMembers>(&file);
     known.filter(|known| known.authority == authority).map(|known| known.members).unwrap_or_default()
 }
 
@@ -51,8 +50,8 @@ pub fn remember(settings: &Settings, evidence: &ClusterEvidence) {
     }
     let Some((authority, file)) = authority(settings).zip(file()) else { return };
     let known = KnownMembers { authority, members };
-    if read_json(&file).as_ref() != Some(&known) {
-        write_or_warn(&file, &known);
+    if stored::read(&file).as_ref() != Some(&known) {
+        stored::write_or_log(&file, &known);
     }
 }
 
@@ -71,20 +70,4 @@ fn authority(settings: &Settings) -> Option<String> {
 
 fn file() -> Option<PathBuf> {
     Some(state_directory()?.join(FILE))
-}
-
-pub(super) fn read_json<T: DeserializeOwned>(file: &Path) -> Option<T> {
-    serde_json::from_slice(&files::read_own(file).ok()?).ok()
-}
-
-/// Replaces the file in one step, so that another process never reads a part of it.
-pub(super) fn write_json(file: &Path, value: &impl Serialize) -> std::io::Result<()> {
-    files::create_directory(files::directory_of(file), PathRule::Own)?;
-    files::write(file, serde_json::to_vec(value)?)
-}
-
-pub(super) fn write_or_warn(file: &Path, value: &impl Serialize) {
-    if let Err(e) = write_json(file, value) {
-        tracing::warn!("{} cannot be written: {e}", file.display());
-    }
 }

@@ -16,7 +16,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::endpoint::peer_port::PeerPort;
 use super::host::reading::{BlockingState, HostDemand};
-use super::known_members::{read_json, write_or_warn};
 use super::memory::{
     Comparison, MemoryFile, PollRound, PolledRecord, RememberedInstallation, remembered_installation,
 };
@@ -26,8 +25,8 @@ use crate::config::{Settings, state_directory};
 use crate::etcd::Dialer;
 use crate::etcd::probe::{probe_addresses, probe_peer_port};
 use crate::host::{
-    DataReader, HostFiles, SeenProcess, has_changed_files, inspect_host, is_own_address, may_have_containers,
-    report_log, stored_setups,
+    DataReader, HostFiles, SeenProcess, has_changed_files, inspect_host, is_own_address, may_be_tunnel,
+    may_have_containers, report_log, stored_setups,
 };
 use crate::kubectl::read_evidence;
 use crate::model::cluster::change::ClusterChange;
@@ -43,7 +42,7 @@ use crate::model::{
     ClusterEvidence, ClusterView, Endpoint, MemberId, MemberState, MemberView, UntrustedText,
 };
 use crate::os::activity::unless_stalled;
-use crate::os::{IS_LINUX, mounts};
+use crate::os::{IS_LINUX, mounts, stored};
 use peer_links::LinkReader;
 use peer_ports::{needs_probes, probe_peers};
 
@@ -51,6 +50,7 @@ use peer_ports::{needs_probes, probe_peers};
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(2);
 const MANIFEST_TIMEOUT: Duration = Duration::from_secs(2);
+const TUNNEL_TIMEOUT: Duration = Duration::from_secs(10);
 const TOTALS_INTERVAL: Duration = Duration::from_secs(300);
 const MEMORY_INTERVAL: Duration = Duration::from_secs(30);
 /// A new leader learns within this time which entries are committed.
@@ -113,16 +113,16 @@ impl LocalOptions {
     fn inspect(&self, evidence: &ClusterEvidence, reader: &mut DataReader) -> Option<LocalEtcd> {
         let host = HostFiles::this();
         let file = state_directory().map(|directory| directory.join(PROCESS_FILE));
-        let before = file.as_deref().and_then(read_json);
+        let before = file.as_deref().and_then(stored::read);
         let memory = |is_first| self.peer_check.memory(is_first);
         let etcd = inspect_host(&host, evidence, self.is_found_here, before.as_ref(), reader, memory)?;
-        let may_be_tunnel = etcd.client_url.as_ref().is_some_and(|url| !is_own_address(url.host()));
-        if etcd.is_found_by_endpoint && may_be_tunnel && self.remembers_other_cluster(&etcd) {
+        let lacks_own_address = etcd.client_url.as_ref().is_some_and(|url| !is_own_address(url.host()));
+        if etcd.is_found_by_endpoint && lacks_own_address && self.remembers_other_cluster(&etcd) {
             return None;
         }
         let seen = SeenProcess::find(&host, &etcd).filter(|seen| Some(seen) != before.as_ref());
         if let Some((file, seen)) = file.zip(seen) {
-            write_or_warn(&file, &seen);
+            stored::write_or_log(&file, &seen);
         }
         Some(etcd)
     }
@@ -201,6 +201,7 @@ pub(super) struct LocalPoller {
     link_reader: LinkReader,
     memory_access: BlockingState<()>,
     file_access: BlockingState<()>,
+    tunnel_search: BlockingState<()>,
 }
 
 impl LocalPoller {
@@ -468,6 +469,14 @@ impl LocalPoller {
         self.memory_access.run(MEMORY_TIMEOUT, move |()| file.compare(&polled, round)).await
     }
 
+    /// A search that does not end must not hide a loss of data, so its result is `false`.
+    async fn may_be_tunnel(&self, view: Arc<ClusterEvidence>) -> bool {
+        let Some(file) = self.options.memory.clone() else { return false };
+        let search =
+            self.tunnel_search.run(TUNNEL_TIMEOUT, move |()| may_be_tunnel(&file.typed_endpoints, &view));
+        search.await == Some(true)
+    }
+
     /// Compares the newest view with the memory. Before it reports a change, it waits for one more poll.
     pub(super) async fn check_memory(&self, mut views: Views) -> Option<()> {
         let polled = self.record_of(&views.borrow())?;
@@ -477,7 +486,8 @@ impl LocalPoller {
             sleep(CONFIRM_DELAY).await;
             let next = views.wait_for(|view| view.responding().all(|m| m.status_requested_at > Some(since)));
             let view = Arc::clone(&*timeout(MEMORY_INTERVAL, next).await.ok()?.ok()?);
-            let polled = self.record_of(&view)?;
+            let mut polled = self.record_of(&view)?;
+            polled.may_be_tunnel = self.may_be_tunnel(view).await;
             comparison = self.compare(polled, PollRound::Second).await?;
         }
         let mut evidence = self.evidence();
@@ -513,8 +523,8 @@ impl LocalPoller {
         let Some(file) = self.options.memory.clone() else { return Ok(()) };
         let polled = PolledRecord::from_view(evidence, self.options.kind_to_remember(evidence))
             .ok_or_else(|| io::Error::other("no member with a leader responds; try again when one does"))?;
-        let stored = self.memory_access.run(STALL_TIMEOUT, move |()| file.accept(&polled)).await;
-        stored.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))?;
+        let result = self.memory_access.run(STALL_TIMEOUT, move |()| file.accept(&polled)).await;
+        result.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))?;
         self.evidence().change = None;
         Ok(())
     }

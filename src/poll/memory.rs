@@ -6,6 +6,7 @@
 //! A second poll must confirm the change.
 //! With an alarm, the change stays until the user accepts it, the old cluster is back,
 //! or etcdtop has restored the member.
+//! Endpoints that may be a tunnel raise no alarm: their change is reported once, and accepted.
 //!
 //! Example: the memory has revision 900, and two polls show a leader at revision 5. That is a change.
 
@@ -15,8 +16,8 @@ use std::path::{Path, PathBuf};
 use itertools::Itertools;
 use serde::{Deserialize, Serialize};
 
-use super::known_members::{read_json, write_json, write_or_warn};
 use crate::config::{Origin, Settings, state_directory};
+use crate::host::lab::current_lab;
 use crate::host::{
     DirectoryStamp, HostFiles, RememberedState, has_etcd, has_unique_writes, is_port_taken, stored_setups,
     used_data_dir,
@@ -26,7 +27,7 @@ use crate::model::installation::InstallationKind;
 use crate::model::metrics::totals::ClusterTotals;
 use crate::model::text::hex;
 use crate::model::{ClusterId, ClusterView, Endpoint, Revision};
-use crate::os::mounts;
+use crate::os::{mounts, stored};
 
 /// The path is relative to the state directory of etcdtop.
 const DIRECTORY: &str = "clusters";
@@ -38,24 +39,48 @@ const SNAPSHOT_DIRECTORIES_FILE: &str = "snapshot-directories.json";
 const MAX_SNAPSHOT_DIRECTORIES: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct Memory {
-    record: ClusterRecord,
+pub(crate) struct Memory {
+    pub(crate) record: ClusterRecord,
     /// The cluster has changed into this one. The change stays when new writes reach the old revision.
-    changed_into: Option<ClusterRecord>,
+    pub(crate) changed_into: Option<ClusterRecord>,
     /// The directory `member` with which the etcd of this host ran when the change was noticed.
     changed_data: Option<DirectoryStamp>,
     /// etcdtop has restored the member of this host, so a new cluster with at least this revision is
     /// intended.
-    restored_revision: Option<Revision>,
+    pub(crate) restored_revision: Option<Revision>,
     /// The directory `member` with which the etcd of this host last ran.
     /// After a change, it is kept only if that data was not in place any more.
     data: Option<DirectoryStamp>,
     /// The `--data-dir` of `data`.
-    data_dir: Option<PathBuf>,
-    installation: InstallationKind,
+    pub(crate) data_dir: Option<PathBuf>,
+    pub(crate) installation: InstallationKind,
+}
+
+/// The part of a [`Memory`] that shows a loss of data.
+#[derive(Deserialize)]
+struct MemoryRecords {
+    record: ClusterRecord,
+    changed_into: Option<ClusterRecord>,
 }
 
 impl Memory {
+    /// A value that only a later release knows, such as a kind of installation, must not hide a loss of data.
+    fn read(file: &Path) -> Option<Self> {
+        if let Some(memory) = stored::read(file) {
+            return Some(memory);
+        }
+        let MemoryRecords { record, changed_into } = stored::read(file)?;
+        Some(Self {
+            record,
+            changed_into,
+            changed_data: None,
+            restored_revision: None,
+            data: None,
+            data_dir: None,
+            installation: InstallationKind::Unknown,
+        })
+    }
+
     /// Takes the values of a poll that shows no change. The revision never goes back.
     fn update(&mut self, newer: Self) {
         let revision = self.record.revision.max(newer.record.revision);
@@ -77,6 +102,8 @@ pub(super) struct PolledRecord {
     max_revision: Option<Revision>,
     /// While the member of this host is down, its data directory can be a wrong one.
     pub(super) is_own_member_down: bool,
+    /// The search for this is slow, so it is `false` until a poll has contradicted the memory.
+    pub(super) may_be_tunnel: bool,
     installation: InstallationKind,
 }
 
@@ -93,7 +120,7 @@ impl PolledRecord {
         if view.leader.is_none() || record.members.is_empty() {
             return None;
         }
-        Some(Self { record, max_revision, is_own_member_down: false, installation })
+        Some(Self { record, max_revision, is_own_member_down: false, may_be_tunnel: false, installation })
     }
 
     pub(super) fn contradicts(&self, before: &ClusterRecord) -> bool {
@@ -123,6 +150,8 @@ pub struct MemoryFile {
     path: PathBuf,
     /// Without an alarm, a change is accepted at once.
     raises_alarm: bool,
+    /// The endpoints of a flag or a variable. Only these can count as a tunnel.
+    pub(super) typed_endpoints: Vec<Endpoint>,
     /// `None` unless the cluster was found on this host.
     host: Option<HostFiles>,
 }
@@ -140,31 +169,23 @@ impl MemoryFile {
         {
             // An ordinary user without stored settings runs test clusters.
             let raises_alarm = rustix::process::geteuid().is_root() || stored_setups(&host).next().is_some();
-            return Some(Self { path, raises_alarm, host: Some(host) });
+            return Some(Self { path, raises_alarm, typed_endpoints: Vec::new(), host: Some(host) });
         }
-        let context = settings.pods.as_ref().map(|pods| &pods.context);
-        let key = match context {
-            // The pods of a cluster come and go, and a proxy such as Teleport has one URL for many clusters.
-            Some(context) => format!(
-                "{} {} {}",
-                settings.selector(),
-                context.name,
-                context.kubeconfig.as_deref().unwrap_or_default()
-            ),
-            None => format!("{} {}", settings.selector(), settings.endpoints.value.iter().join(",")),
-        };
-        // A tunnel to an API server leads to another cluster tomorrow.
-        let is_fixed = context.is_some_and(|context| {
-            !Endpoint::parse(&context.server).is_ok_and(|server| server.is_loopback())
-        });
-        let digest = ring::digest::digest(&ring::digest::SHA256, key.as_bytes());
-        let path = directory.join(format!("{}.json", hex(&digest.as_ref()[..8])));
-        Some(Self { path, raises_alarm: is_fixed || origin.is_config_file(), host: None })
+        let path = directory.join(file_name(settings));
+        if let Some(pods) = &settings.pods {
+            // A tunnel to an API server leads to another cluster tomorrow.
+            let is_tunnel = Endpoint::parse(&pods.context.server).is_ok_and(|server| server.is_loopback());
+            return Some(Self { path, raises_alarm: !is_tunnel, typed_endpoints: Vec::new(), host: None });
+        }
+        let typed_endpoints =
+            if origin.is_config_file() { Vec::new() } else { settings.endpoints.value.clone() };
+        // The lessons of a lab destroy its data on purpose.
+        Some(Self { path, raises_alarm: current_lab().is_none(), typed_endpoints, host: None })
     }
 
     /// Returns the cluster to which the same endpoints have led in an earlier run.
     pub(super) fn record(&self) -> Option<ClusterRecord> {
-        Some(read_json::<Memory>(&self.path)?.record)
+        Some(Memory::read(&self.path)?.record)
     }
 
     fn memory_of(&self, now: &PolledRecord) -> Memory {
@@ -188,30 +209,30 @@ impl MemoryFile {
     /// If two processes do this at once, one reading is lost.
     pub(super) fn store_totals(&self, view: &ClusterView) -> ClusterTotals {
         let path = self.path.with_extension("totals");
-        let mut totals: ClusterTotals = read_json(&path).unwrap_or_default();
+        let mut totals: ClusterTotals = stored::read(&path).unwrap_or_default();
         view.add_scrapes_to(&mut totals);
-        write_or_warn(&path, &totals);
+        stored::write_or_log(&path, &totals);
         totals
     }
 
     /// Replaces the memory by the cluster as it is now.
     pub(super) fn accept(&self, now: &PolledRecord) -> io::Result<()> {
-        write_json(&self.path, &self.memory_of(now))
+        stored::write(&self.path, &self.memory_of(now))
     }
 
     /// After a higher revision of another etcd on the same port, the intact data of this host would count as
     /// lost.
     fn store_unless_foreign(&self, memory: &Memory) {
         if !self.host.as_ref().is_some_and(is_port_taken) {
-            write_or_warn(&self.path, memory);
+            stored::write_or_log(&self.path, memory);
         }
     }
 
     /// Compares a poll with the memory, and stores it. A change is stored only in the second round.
     pub(super) fn compare(&self, now: &PolledRecord, round: PollRound) -> Comparison {
         let accepted = self.memory_of(now);
-        let stored = read_json::<Memory>(&self.path).filter(|memory| !is_restored(memory, &now.record));
-        let Some(mut memory) = stored else {
+        let known = Memory::read(&self.path).filter(|memory| !is_restored(memory, &now.record));
+        let Some(mut memory) = known else {
             self.store_unless_foreign(&accepted);
             return Comparison::Same;
         };
@@ -228,6 +249,8 @@ impl MemoryFile {
             return Comparison::Same;
         }
 
+        // An alarm that was raised ends only by the rule of this file.
+        let is_alarm = memory.changed_into.is_some() || (self.raises_alarm && !now.may_be_tunnel);
         // A repair on another host may have made a third cluster.
         let known_change =
             memory.changed_into.take().filter(|after| after.cluster_id == now.record.cluster_id);
@@ -242,9 +265,25 @@ impl MemoryFile {
         if has_same_data {
             memory.data = None;
         }
-        write_or_warn(&self.path, if self.raises_alarm { &memory } else { &accepted });
-        Comparison::Changed(ClusterChange { before: memory.record, after, is_alarm: self.raises_alarm })
+        stored::write_or_log(&self.path, if is_alarm { &memory } else { &accepted });
+        Comparison::Changed(ClusterChange { before: memory.record, after, is_alarm })
     }
+}
+
+/// Returns the name of the memory for a cluster that the user has selected.
+pub(crate) fn file_name(settings: &Settings) -> String {
+    let key = match settings.pods.as_ref().map(|pods| &pods.context) {
+        // The pods of a cluster come and go, and a proxy such as Teleport has one URL for many clusters.
+        Some(context) => format!(
+            "{} {} {}",
+            settings.selector(),
+            context.name,
+            context.kubeconfig.as_deref().unwrap_or_default()
+        ),
+        None => format!("{} {}", settings.selector(), settings.endpoints.value.iter().join(",")),
+    };
+    let digest = ring::digest::digest(&ring::digest::SHA256, key.as_bytes());
+    format!("{}.json", hex(&digest.as_ref()[..8]))
 }
 
 /// After a change of `--data-dir`, new writes can hide the loss of the old ones. The old directory shows it.
@@ -284,8 +323,9 @@ impl RememberedInstallation {
 /// Returns `None` if no earlier run with these endpoints knew the kind.
 pub fn remembered_installation(settings: &Settings) -> Option<RememberedInstallation> {
     let file = MemoryFile::new(settings)?;
-    let memory = read_json::<Memory>(&file.path).filter(|m| m.installation != InstallationKind::Unknown)?;
-    let may_be_tunnel = !file.raises_alarm && settings.endpoints.value.iter().any(Endpoint::is_loopback);
+    let memory = Memory::read(&file.path).filter(|m| m.installation != InstallationKind::Unknown)?;
+    let is_fixed = file.raises_alarm && file.typed_endpoints.is_empty();
+    let may_be_tunnel = !is_fixed && settings.endpoints.value.iter().any(Endpoint::is_loopback);
     Some(RememberedInstallation {
         kind: memory.installation,
         cluster_id: memory.record.cluster_id,
@@ -300,7 +340,7 @@ fn file_of_this_host() -> Option<PathBuf> {
 /// Returns the cluster and the data directory that this host last had.
 /// A change counts only when the user has accepted it.
 pub fn state_of_this_host() -> RememberedState {
-    let memory = file_of_this_host().and_then(|file| read_json::<Memory>(&file));
+    let memory = file_of_this_host().and_then(|file| Memory::read(&file));
     let Some(memory) = memory else { return RememberedState::default() };
     RememberedState {
         cluster: Some(memory.record),
@@ -315,14 +355,14 @@ pub fn state_of_this_host() -> RememberedState {
 /// Notes that etcdtop has restored the member of this host.
 pub fn expect_restored_cluster(revision: Revision) {
     if let Some(file) = file_of_this_host()
-        && let Some(memory) = read_json::<Memory>(&file)
+        && let Some(memory) = Memory::read(&file)
     {
-        write_or_warn(&file, &Memory { restored_revision: Some(revision), ..memory });
+        stored::write_or_log(&file, &Memory { restored_revision: Some(revision), ..memory });
     }
 }
 
 pub(super) fn remembered_snapshot_directories(state: &Path) -> Vec<PathBuf> {
-    read_json(&state.join(SNAPSHOT_DIRECTORIES_FILE)).unwrap_or_default()
+    stored::read(&state.join(SNAPSHOT_DIRECTORIES_FILE)).unwrap_or_default()
 }
 
 /// Notes that snapshots are saved into `directory`, so that a later repair finds them.
@@ -336,7 +376,7 @@ pub fn remember_snapshot_directory(state: &Path, directory: &Path) {
     directories.retain(|known| *known != directory);
     directories.insert(0, directory);
     directories.truncate(MAX_SNAPSHOT_DIRECTORIES);
-    if let Err(e) = write_json(&state.join(SNAPSHOT_DIRECTORIES_FILE), &directories) {
+    if let Err(e) = stored::write(&state.join(SNAPSHOT_DIRECTORIES_FILE), &directories) {
         tracing::warn!("the directory of the snapshot cannot be remembered: {e}");
     }
 }
@@ -356,14 +396,24 @@ mod tests {
             record,
             max_revision: Some(Revision(revision)),
             is_own_member_down: false,
+            may_be_tunnel: false,
             installation: InstallationKind::Unknown,
+        }
+    }
+
+    fn file_in(directory: &Path) -> MemoryFile {
+        MemoryFile {
+            path: directory.join("a.json"),
+            raises_alarm: true,
+            typed_endpoints: Vec::new(),
+            host: None,
         }
     }
 
     /// Returns the change at each poll, or an empty text.
     fn changes(raises_alarm: bool, polls: &[PolledRecord]) -> Vec<String> {
         let directory = tempfile::tempdir().unwrap();
-        let file = MemoryFile { path: directory.path().join("a.json"), raises_alarm, host: None };
+        let file = MemoryFile { raises_alarm, ..file_in(directory.path()) };
         let describe = |poll| match file.compare(poll, PollRound::Second) {
             Comparison::Changed(change) => change.describe(),
             _ => String::new(),
@@ -378,6 +428,14 @@ mod tests {
         let polls = [polled(1, 1, 334), polled(1, 1, 28), polled(1, 1, 500)];
         assert_eq!(changes(true, &polls), ["", LOST, LOST]);
         assert_eq!(changes(false, &polls), ["", LOST, ""]);
+    }
+
+    #[test]
+    fn tunnel_raises_no_alarm_and_ends_none() {
+        let tunnel = |cluster, revision| PolledRecord { may_be_tunnel: true, ..polled(cluster, 1, revision) };
+        assert_eq!(changes(true, &[polled(1, 1, 334), tunnel(1, 28), polled(1, 1, 28)]), ["", LOST, ""]);
+        let polls = [polled(1, 1, 334), polled(1, 1, 28), tunnel(2, 7), polled(1, 1, 28)];
+        assert_eq!(changes(true, &polls)[3], LOST);
     }
 
     #[test]
@@ -400,9 +458,8 @@ mod tests {
     fn alarm_ends_only_when_the_old_data_directory_is_back() {
         let directory = tempfile::tempdir().unwrap();
         let [member, old, empty] = ["member", "old", "empty"].map(|name| directory.path().join(name));
-        let path = directory.path().join("a.json");
         let file =
-            MemoryFile { path, raises_alarm: true, host: Some(HostFiles::tree(directory.path(), "m1")) };
+            MemoryFile { host: Some(HostFiles::tree(directory.path(), "m1")), ..file_in(directory.path()) };
         fs::create_dir_all(directory.path().join("etc/default")).unwrap();
         fs::write(directory.path().join("etc/default/etcd"), "ETCD_DATA_DIR=/").unwrap();
         let has_alarm =
@@ -430,7 +487,7 @@ mod tests {
     #[test]
     fn unconfirmed_change_is_not_stored() {
         let directory = tempfile::tempdir().unwrap();
-        let file = MemoryFile { path: directory.path().join("a.json"), raises_alarm: true, host: None };
+        let file = file_in(directory.path());
         file.compare(&polled(1, 1, 334), PollRound::First);
         assert_eq!(file.compare(&polled(1, 1, 333), PollRound::First), Comparison::Unconfirmed);
         assert_eq!(file.compare(&polled(1, 1, 335), PollRound::Second), Comparison::Same);

@@ -2,5 +2,6 @@
 
 mod indirect_endpoints;
 mod member_states;
+mod memory;
 mod metrics;
 mod same_id;

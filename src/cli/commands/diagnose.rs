@@ -39,8 +39,8 @@ use crate::host::{may_have_containers, stored_setups};
 use crate::keys::{KeyReader, estimate_sizes};
 use crate::model::{ClusterEvidence, MemberState, Sentence, sentence};
 use crate::ops::SnapshotLister;
+use crate::os;
 use crate::os::activity::Activity;
-use crate::os::mounts;
 use crate::poll::{ClusterPoller, PollOptions};
 use args::DiagnoseArgs;
 
@@ -79,7 +79,7 @@ fn print_report(settings: &Settings, args: &DiagnoseArgs, notes: &mut Vec<Senten
     let mut report = run_async(observe(settings, access, args, &keys, Reach::ClusterAndHost, notes))?;
     if output_format(settings) == OutputFormat::Table {
         report.notes = std::mem::take(notes);
-        report.notes.extend(mounts::take_warnings().into_iter().map(Sentence::from));
+        report.notes.extend(os::take_warnings().into_iter().map(Sentence::from));
         report.notes.retain(|note| {
             let note = note.to_string();
             report.not_read.iter().all(|entry| entry.reason != note)

@@ -208,7 +208,7 @@ impl CommandRun {
     /// Prints why the run was not successful, if it was not.
     /// This must be the last output, because a user reads it first.
     pub fn print_last_line(&self) {
-        output::warn_about_hung_mounts();
+        output::warn_about_files();
         let text = self.format_failure();
         if !text.is_empty() {
             output::write_stderr_last(&text.render(StreamStyle::stderr()));

@@ -217,7 +217,7 @@ fn unit_setup(name: String, settings: EtcdSettings) -> EtcdSetup {
 }
 
 /// Where an endpoint leads.
-enum Location {
+pub(super) enum Location {
     OwnAddress,
     /// It can be a tunnel.
     Loopback,
@@ -233,7 +233,7 @@ fn locate(setup: &EtcdSetup, endpoint: &Endpoint) -> Location {
     resolve_location(endpoint)
 }
 
-fn resolve_location(endpoint: &Endpoint) -> Location {
+pub(super) fn resolve_location(endpoint: &Endpoint) -> Location {
     if endpoint.is_loopback() {
         return Location::Loopback;
     }

@@ -15,7 +15,7 @@ use crate::host::discovery::distribution::stored_setups;
 use crate::host::files::{HostFiles, read_text};
 use crate::host::settings::reader::EtcdSettings;
 use crate::host::settings::setup::EtcdSetup;
-use crate::host::sockets::{TcpSocket, tcp_sockets};
+use crate::host::sockets::{TcpSocket, listening_sockets, tcp_sockets};
 use crate::model::endpoint::Address;
 use crate::model::host::HostValue;
 use crate::model::installation::InstallationKind;
@@ -71,6 +71,15 @@ impl SoughtMember {
             started_at: m.metrics.as_ref().and_then(|metrics| metrics.started_at),
             is_responding: m.state.is_responding(),
         })
+    }
+
+    /// Like [`Self::from_view`], but does not find a process behind a forwarded port.
+    pub fn by_socket(m: &MemberView) -> Option<Self> {
+        let mut member = Self::from_view(m)?;
+        if member.endpoint.tcp_port().is_some() {
+            member.started_at = None;
+        }
+        Some(member)
     }
 
     /// Returns the inodes of the sockets for each address of the endpoint at which this host serves.
@@ -188,6 +197,14 @@ pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<MemberPr
         });
     }
     found
+}
+
+/// Returns whether the user of an etcd with hidden sockets listens at this port.
+pub(crate) fn has_protected_listener(host: &HostFiles, port: u16) -> bool {
+    let mut servers = HostProcess::find(is_server_name);
+    servers.retain(HostProcess::is_protected);
+    let mut listeners = listening_sockets(host).into_iter().filter(|socket| socket.local.port() == port);
+    listeners.any(|socket| servers.iter().any(|server| server.uid == socket.uid))
 }
 
 /// Finds an API server that has the other end of one of etcd's connections.

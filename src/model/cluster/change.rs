@@ -22,7 +22,7 @@ pub struct ClusterChange {
     pub before: ClusterRecord,
     /// The cluster at the time when etcdtop noticed the change.
     pub after: ClusterRecord,
-    /// `false` for typed endpoints, which can lead to a tunnel or to a test cluster.
+    /// `false` for endpoints that may be a tunnel, and for a test cluster.
     pub is_alarm: bool,
 }
 

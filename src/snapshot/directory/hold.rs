@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::data_loss::DataLoss;
-use super::metadata::{hidden_path, read_json};
+use super::metadata::hidden_path;
 use crate::model::text::hex;
 use crate::model::{Bytes, ClusterId, Revision};
-use crate::os::Directory;
+use crate::os::{Directory, stored};
 use crate::snapshot::bbolt::compression::Compression;
 use crate::snapshot::bbolt::file::TRAILER_SIZE;
 
@@ -47,7 +47,7 @@ impl Hold {
         if !directory.contains(&path) {
             return Ok(None);
         }
-        let hold: Self = read_json(directory.open_file(&path)?)?;
+        let hold: Self = stored::parse_file(directory.open_file(&path)?)?;
         let file = directory.open_file(snapshot)?;
         // The checksum of a compressed file cannot be read without unpacking it.
         let is_same = if Compression::detect(&file)?.is_some() {
@@ -66,7 +66,14 @@ impl Hold {
     }
 
     pub(super) fn store(&self, directory: &Directory, snapshot: &Path) -> io::Result<()> {
-        directory.write_public(&Self::path_of(snapshot), &serde_json::to_vec_pretty(self)?)
+        let path = Self::path_of(snapshot);
+        stored::keep_if_unreadable::<Self>(directory, &path)?;
+        directory.write_public(&path, self.to_json()?.as_bytes())
+    }
+
+    /// Returns the text of the hold file.
+    pub fn to_json(&self) -> io::Result<String> {
+        Ok(serde_json::to_string_pretty(&stored::with_version(self)?)?)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{FileExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,19 +10,16 @@ use std::time::{Duration, SystemTime};
 
 use jiff::Timestamp;
 use rustix::process::geteuid;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::rollback::RollbackPoint;
 use crate::model::text::{hex, printable, printable_json};
 use crate::model::{Bytes, ClusterId, MemberId, Revision};
-use crate::os::{Directory, files};
+use crate::os::{Directory, files, stored};
 use crate::snapshot::bbolt::compression::Compression;
 use crate::snapshot::bbolt::damage::{Damage, IntegrityCheck, SnapshotError};
 use crate::snapshot::bbolt::file::{Snapshot, TRAILER_SIZE};
 use crate::snapshot::verify::checks::{SnapshotStatus, VerifyDepth, VerifyReport, verify_file};
-
-const MAX_FILE_SIZE: u64 = 1 << 20;
 
 /// The clocks of two hosts can differ by so much.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(300);
@@ -175,10 +172,6 @@ pub(super) fn hidden_path(snapshot: &Path, suffix: &str) -> PathBuf {
     snapshot.with_file_name(name)
 }
 
-pub(super) fn read_json<T: DeserializeOwned>(file: File) -> io::Result<T> {
-    Ok(serde_json::from_reader(io::BufReader::new(file.take(MAX_FILE_SIZE)))?)
-}
-
 impl SnapshotMetadata {
     /// Returns the id and the name of the cluster. Two clusters can have the same id, so snapshots are of one
     /// cluster only if both are equal, or if their data proves it.
@@ -223,6 +216,7 @@ impl SnapshotMetadata {
 
     pub(super) fn store_in(&self, directory: &Directory, snapshot: &Path) -> io::Result<()> {
         let path = Self::path_of(snapshot);
+        stored::keep_if_unreadable::<Self>(directory, &path)?;
         directory.write(&path, |new| {
             new.write_all(self.to_json()?.as_bytes())?;
             if let Ok(old) = directory.link_stat(&path)
@@ -283,7 +277,7 @@ impl SnapshotMetadata {
     ) -> Result<Option<Self>, MetadataError> {
         let metadata: Self = match open(&Self::path_of(snapshot)) {
             Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
-            file => read_json(file?)?,
+            file => stored::parse_file(file?)?,
         };
         let name = snapshot.file_name().unwrap_or_default().to_string_lossy();
         let mut is_own = metadata.file == name;

@@ -6,11 +6,11 @@ use std::path::Path;
 use super::comparison::NewSnapshot;
 use super::hold::{HeldSnapshot, Hold, UnheldLoss};
 use super::listing::{SavedSnapshot, list, list_in, read_snapshot_in};
-use super::metadata::{SnapshotMetadata, read_json};
+use super::metadata::SnapshotMetadata;
 use super::placement::{OldFile, Placement};
 use crate::model::text::quoted_path;
 use crate::model::{Bytes, Part, Sentence, sentence};
-use crate::os::Directory;
+use crate::os::{Directory, stored};
 use crate::snapshot::bbolt::file::{Snapshot, unpacked_size};
 
 /// A larger compressed file is compared only if the new snapshot is to replace it.
@@ -154,6 +154,7 @@ fn files_at_target(directory: &Directory, file: &Path) -> io::Result<Vec<SavedSn
 }
 
 fn rename_snapshot(directory: &Directory, file: &Path, new_name: &Path) -> io::Result<()> {
+    keep_unreadable_files(directory, new_name)?;
     directory.rename(file, new_name)?;
     // Both may be missing. Retention removes no snapshot without metadata, so that file comes last.
     let _ = directory.rename(&Hold::path_of(file), &Hold::path_of(new_name));
@@ -163,8 +164,16 @@ fn rename_snapshot(directory: &Directory, file: &Path, new_name: &Path) -> io::R
 
 /// Removes the metadata file and the hold file. Without their snapshot they are harmless.
 pub(super) fn remove_hidden_files(directory: &Directory, snapshot: &Path) {
+    if keep_unreadable_files(directory, snapshot).is_err() {
+        return;
+    }
     let _ = directory.remove(&SnapshotMetadata::path_of(snapshot));
     let _ = directory.remove(&Hold::path_of(snapshot));
+}
+
+fn keep_unreadable_files(directory: &Directory, snapshot: &Path) -> io::Result<()> {
+    stored::keep_if_unreadable::<SnapshotMetadata>(directory, &SnapshotMetadata::path_of(snapshot))?;
+    stored::keep_if_unreadable::<Hold>(directory, &Hold::path_of(snapshot))
 }
 
 /// A user or a script that removes snapshots does not see their hidden files.
@@ -183,8 +192,10 @@ fn remove_unused_hidden_files(directory: &Directory) {
             continue;
         }
         let is_own = match kind {
-            "json" => directory.open_file(name.as_ref()).and_then(read_json::<SnapshotMetadata>).is_ok(),
-            "hold" => directory.open_file(name.as_ref()).and_then(read_json::<Hold>).is_ok(),
+            "json" => {
+                directory.open_file(name.as_ref()).and_then(stored::parse_file::<SnapshotMetadata>).is_ok()
+            }
+            "hold" => directory.open_file(name.as_ref()).and_then(stored::parse_file::<Hold>).is_ok(),
             _ => false,
         };
         if is_own {

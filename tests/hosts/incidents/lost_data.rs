@@ -157,6 +157,28 @@ fn only_member_without_its_data_is_restored_from_the_last_good_snapshot() {
 }
 
 #[test]
+fn wipe_is_an_alarm_for_the_endpoints_of_another_host() {
+    let cluster = EtcdHosts::start_members(1);
+    let [m1, monitor, _] = &cluster.hosts;
+    monitor.write("/root/ca.crt", &cluster.authority.pem);
+    cluster.authority.issue(monitor, "/root/client");
+    let etcdtop = format!(
+        "ETCDCTL_ENDPOINTS=https://{}:2379 etcdtop --cacert ca.crt --cert client.crt --key client.key",
+        m1.address
+    );
+    let health = format!("{etcdtop} health");
+    put_keys(m1, "key", 5);
+    monitor.run(&health);
+    restart_after(m1, "rm -r /var/lib/etcd/member");
+    wait_until_healthy(&cluster.hosts[..1]);
+    monitor.try_run(&health).expect_code(2);
+    put_keys(m1, "later", 10);
+    monitor.try_run(&health).expect_code(2);
+    monitor.try_run(&format!("{etcdtop} diagnose --for 0s --accept-change"));
+    monitor.run(&health);
+}
+
+#[test]
 fn snapshot_after_a_change_is_offered_with_a_doubt_even_with_a_higher_revision() {
     let cluster = EtcdHosts::start_members(1);
     let m1 = &cluster.hosts[0];

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 use super::scenario::ScenarioRunner;
 use crate::cli::exit::Exit;
-use crate::cli::output::{print, write_stdout};
+use crate::cli::output::{print, warn_about_files, write_stdout};
 use crate::cli::runtime::wait_for_end;
 use crate::cli::screen::require_terminal;
 use crate::config::state_directory;
@@ -40,11 +40,11 @@ pub(super) async fn run(runner: &ScenarioRunner<'_>, signals: &mut Signals) -> R
     let file = directory.join("course.json");
     let mut last = 0;
     loop {
-        let progress = CourseProgress::read(&file).map_err(|e| {
-            eyre!("{} cannot be read: {e}. Delete it to start the course again", file.display())
-        })?;
+        let progress =
+            CourseProgress::read(&file).map_err(|e| eyre!("{} cannot be read: {e}", file.display()))?;
         let next = progress.next_lesson(last);
         print(&format_contents(&progress, next))?;
+        warn_about_files();
         if require_terminal().is_err() {
             return Ok(Exit::Done);
         }

@@ -63,6 +63,11 @@ impl Remote<'_> {
         Ok(())
     }
 
+    /// Replaces a file with the name `to`.
+    pub(super) async fn rename(self, from: &Path, to: &Path) -> Result<()> {
+        run(&["moveto", "--", &self.path(from), &self.path(to)], read_text).await.map(drop)
+    }
+
     pub(super) async fn remove(self, name: &Path) -> Result<()> {
         run(&["deletefile", "--", &self.path(name)], read_text).await.map(drop)
     }
@@ -80,7 +85,7 @@ impl Remote<'_> {
             run(&["copyto", "--", &file.to_string_lossy(), &self.path(&part)], read_text).await?;
             ensure!(self.is_equal(&part, file).await?, COPY_DIFFERS);
             for (from, to) in renames {
-                run(&["moveto", "--", &self.path(from), &self.path(to)], read_text).await?;
+                self.rename(from, to).await?;
             }
             run(&["moveto", "--ignore-existing", "--", &self.path(&part), &self.path(name)], read_text)
                 .await?;

@@ -11,7 +11,7 @@ use super::rclone::{Remote, without_parameters};
 use crate::model::Bytes;
 use crate::model::text::shell_quoted;
 use crate::ops::operations::snapshot::save::snapshot_space;
-use crate::os::Directory;
+use crate::os::{Directory, stored};
 use crate::snapshot::{
     Hold, NewSnapshot, OldFile, Placement, PlacementReport, SavedSnapshot, Snapshot, SnapshotMetadata,
     TRAILER_SIZE, spare_space,
@@ -82,7 +82,20 @@ impl RemoteListing<'_> {
         if !self.names.contains(name) {
             return Ok(None);
         }
-        Ok(serde_json::from_str(&self.remote.read(name).await?).ok())
+        Ok(stored::parse(self.remote.read(name).await?.as_bytes()).ok())
+    }
+
+    /// Creates or replaces the file of a `T`. An old file that cannot be read is kept aside.
+    async fn write_json<T: DeserializeOwned>(&self, name: &Path, json: &str) -> Result<()> {
+        if self.names.contains(name)
+            && let Err(reason) = stored::parse::<T>(self.remote.read(name).await?.as_bytes())
+        {
+            let kept = stored::aside_name(name);
+            self.remote.rename(name, &kept).await?;
+            let directory = without_parameters(self.remote.0);
+            stored::report_kept(format!("{directory}{}", kept.display()).as_ref(), &reason);
+        }
+        self.remote.write(name, json).await
     }
 
     async fn read_snapshot(&self, name: &Path) -> Result<SavedSnapshot> {
@@ -140,15 +153,19 @@ impl RemoteListing<'_> {
     /// Returns the name to which it has renamed the old file.
     async fn apply(mut self, new: &NewSnapshot<'_>, placement: &Placement) -> Result<PathBuf> {
         for (name, hold) in &placement.new_holds {
-            self.remote.write(&Hold::path_of(name), &serde_json::to_string_pretty(hold)?).await?;
+            self.write_json::<Hold>(&Hold::path_of(name), &hold.to_json()?).await?;
             self.names.insert(Hold::path_of(name));
         }
         // A replaced file is renamed too, and removed only when the new one has its name.
         let old_name = placement.old_file.free_name(new.path, |name| self.names.contains(name));
         let renames = self.renames(new.path, &old_name).await?;
         self.remote.upload(new.file.path(), new.path, &renames).await?;
+        for (from, _) in &renames {
+            self.names.remove(from);
+        }
         if let Some(metadata) = new.metadata_at_target(placement) {
-            self.remote.write(&SnapshotMetadata::path_of(new.path), &metadata.to_json()?).await?;
+            self.write_json::<SnapshotMetadata>(&SnapshotMetadata::path_of(new.path), &metadata.to_json()?)
+                .await?;
         }
         if placement.old_file == OldFile::Replace {
             for (_, name) in renames {

@@ -1,10 +1,10 @@
 //! Rules about a cluster that has lost data, although its members may respond.
 //!
 //! **The cluster has changed** if its id differs from that of an earlier run, or its revision is lower. That
-//! is critical. With endpoints that the user has typed it is a note,
+//! is critical. With endpoints that may be a tunnel it is a note,
 //! because they can lead to another cluster.
 //! The first case that applies gives the steps:
-//! 1. Typed endpoints: check them.
+//! 1. The endpoints may be a tunnel: check them.
 //! 2. The member of this host has a quorum, and its files show a repair: do that repair.
 //! 3. One member of several is now an empty cluster, and still alone: stop and replace it.
 //! 4. A former member does not respond, and may have the lost writes: do not start it.
