@@ -11,8 +11,10 @@ use crate::common::certs::TestCerts;
 use crate::common::process::install;
 use crate::common::repository::read;
 use crate::common::run::{RunOutput, json};
+use crate::common::wait_timeout;
 use crate::support::cluster::{NEWEST, TestCluster, binaries};
 use crate::support::host::{HostCommand, TestHost};
+use crate::support::saving_host::SavingHost;
 
 const PKI: &str = "/etc/kubernetes/pki/etcd";
 
@@ -175,6 +177,70 @@ async fn drill_jobs_run_with_only_etcd_and_etcdutl() {
     let job = host.run(&start, &line);
     assert!(job.code == 0 && json(&job)["verified"] == "drill", "{}", job.all());
     assert!(metrics("snapshot.prom").contains("how=\"drill\"} 1"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: user namespaces"]
+async fn timers_with_endpoints_accept_a_restore_with_their_service() {
+    let mut etcd = SavingHost::new().await;
+    let endpoints = etcd.cluster.endpoints_text();
+    let host = TestHost::new();
+    let settings = [("ETCDTOP_ENDPOINTS", &*endpoints), ("DIAGNOSE_FLAGS", "--for 0s")];
+    let code = |name: &str| service(&host, &format!("etcdtop-{name}.service"), &settings).code;
+    etcd.put(&["old"]);
+    etcd.expect("etcdctl --endpoints=$URL snapshot save old.db >out 2>&1", 0, "");
+    etcd.put(&["newer", "newest"]);
+    assert!(code("diagnose") < 2);
+
+    etcd.restore("old.db").await;
+    assert_eq!([code("diagnose"), code("diagnose")], [2, 2]);
+    assert!(code("accept-change") < 2);
+    assert!(code("diagnose") < 2);
+    assert_eq!([code("snapshot"), code("defrag")], [0, 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: user namespaces and kubectl"]
+async fn cronjobs_accept_a_change_on_each_node_or_in_their_volume() {
+    let certs = TestCerts::new();
+    let (tls, client) = certs.mutual_tls();
+    let spec = SandboxOptions { members: 1, tls: Some(tls), ..SandboxOptions::default() };
+    let mut cluster = TestCluster::start(spec).await;
+    let endpoints = cluster.endpoints_text();
+    // The pods of `secret` have no node, and share one volume.
+    let states = BTreeMap::from(["cp1", "cp2", ""].map(|node| (node, kubeadm(&cluster, &certs, &client))));
+    for (name, file) in [("ca.crt", &certs.ca()), ("client.crt", &client.cert), ("client.key", &client.key)] {
+        states[""].write_file(&format!("/certificates/{name}"), std::fs::read(file).unwrap(), 0o600, 0);
+    }
+    let run = |node: &str, container: &Value| {
+        let variables = container["env"].as_array().into_iter().flatten();
+        let env = variables
+            .map(|v| (v["name"].as_str().unwrap().into(), v["value"].as_str().unwrap_or(&endpoints).into()));
+        let start = HostCommand { etcdtop: "/usr/bin/etcdtop", capabilities: Some(&[]), env: env.collect() };
+        let args = manifests::args(container);
+        let mut line = vec![start.etcdtop];
+        line.extend(args.iter().map(String::as_str));
+        line.push("--for=0s");
+        states[node].run(&start, &line).code
+    };
+    let [base, secret] = ["base", "secret"].map(|variant| {
+        manifests::containers_of(variant).into_iter().find(|c| c["name"] == "diagnose").unwrap()
+    });
+    let hourly = || [run("cp1", &base), run("cp2", &base), run("", &secret)];
+    cluster.etcdctl(&["put", "a", "1"]);
+    assert_eq!(hourly().map(|code| code < 2), [true; 3]);
+
+    cluster.kill(0);
+    cluster.delete_data(0).unwrap();
+    cluster.restart(0).unwrap();
+    cluster.wait_ready(wait_timeout()).await.unwrap();
+    assert_eq!([hourly(), hourly()], [[2; 3]; 2]);
+    let pods = ["base", "secret"].map(manifests::pods_that_accept_a_change).concat();
+    assert_eq!(pods.len(), 3);
+    for pod in pods {
+        assert!(run(pod["nodeName"].as_str().unwrap_or_default(), &pod["containers"][0]) < 2);
+    }
+    assert_eq!(hourly().map(|code| code < 2), [true; 3]);
 }
 
 /// For each distribution: the directory with the certificates, the names of CA, certificate and key, and the user id of their owner.

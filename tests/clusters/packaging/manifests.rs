@@ -106,6 +106,36 @@ pub fn containers_of(distribution: &str) -> Vec<Value> {
     cronjobs(&objects).into_iter().map(|job| with_volumes(job, containers(job)[0])).collect()
 }
 
+/// Stands for the API server: it has one `CronJob` and two nodes, and stores the jobs that it gets.
+const KUBECTL: &str = r#"#!/bin/sh
+for output; do :; done
+case "$*" in
+"-n etcdtop create job "*" --from=cronjob/etcdtop-diagnose --dry-run=client -o "*)
+  exec "$KUBECTL" patch --local -f job.json --type=merge -p '{}' -o "$output" ;;
+"get nodes -l node-role.kubernetes.io/control-plane "*) echo cp1 cp2 ;;
+"-n etcdtop create -f -") cat >>created.json ;;
+"patch --local "*) exec "$KUBECTL" "$@" ;;
+*) exit 9 ;;
+esac
+"#;
+
+/// Runs `accept-change.sh` for a variant of the manifests. Returns the pod of each job that it creates.
+pub fn pods_that_accept_a_change(variant: &str) -> Vec<Value> {
+    let objects = manifests_of(variant);
+    let cronjob = cronjobs(&objects).into_iter().find(|job| label(job) == "etcdtop-diagnose").unwrap();
+    let job = serde_json::json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "a"}, "spec": job(cronjob)});
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("job.json"), job.to_string()).unwrap();
+    fs::write(directory.path().join("script"), KUBECTL).unwrap();
+    let script = root().join("assets/kubernetes/accept-change.sh");
+    let line = r#"install script kubectl; PATH=$PWD:$PATH sh "$0"; cat created.json"#;
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", line]).arg(script).current_dir(&directory).env("KUBECTL", tool("kubectl"));
+    let created = run_successfully(shell.env("KUBECONFIG", directory.path().join("none")));
+    let jobs = serde_json::Deserializer::from_str(&created).into_iter::<Value>();
+    jobs.map(|job| job.unwrap()["spec"]["template"]["spec"].clone()).collect()
+}
+
 /// The mounts of a container: the path in the container, and the path on the node.
 pub fn mounts(container: &Value, node: &str) -> Vec<(String, String)> {
     let text = |value: &Value| value.as_str().map(|t| t.replace("$(NODE_NAME)", node));

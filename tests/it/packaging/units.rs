@@ -82,7 +82,7 @@ fn stop_timeout_is_longer_than_a_step() {
         let commands = unit.commands(&BTreeMap::new());
         let Some(timeout) = commands.iter().filter_map(|args| flag(args, "--timeout")).map(seconds).max()
         else {
-            assert_eq!(unit.name, "etcdtop-diagnose.service", "{} needs --timeout", unit.name);
+            assert!(commands.iter().all(|args| args[0] == "diagnose"), "{} needs --timeout", unit.name);
             continue;
         };
         assert!(seconds(unit.value("Service", "TimeoutStopSec")) > timeout, "{}", unit.name);
@@ -99,7 +99,7 @@ fn stop_timeout_is_longer_than_a_step() {
 fn services_are_hardened_and_can_read_their_files() {
     for unit in units("service") {
         // Only diagnose writes into no directory of another user.
-        let is_reader = unit.name == "etcdtop-diagnose.service";
+        let is_reader = unit.commands(&BTreeMap::new())[0][0] == "diagnose";
         let capability = if is_reader { "CAP_DAC_READ_SEARCH" } else { "CAP_DAC_OVERRIDE CAP_FOWNER" };
         for (key, value) in [
             ("Type", "oneshot"),
@@ -129,8 +129,10 @@ fn services_are_hardened_and_can_read_their_files() {
 }
 
 #[test]
-fn each_service_has_a_timer() {
-    let (services, timers) = (units("service"), units("timer"));
+fn each_job_has_a_timer() {
+    let (mut services, timers) = (units("service"), units("timer"));
+    // Only the operator accepts a change.
+    services.retain(|unit| !unit.value("Service", "ExecStart").contains("--accept-change"));
     let names = |of: &[SystemdUnit], kind| {
         of.iter().map(|u| u.name.trim_end_matches(kind).to_owned()).collect::<Vec<_>>()
     };
