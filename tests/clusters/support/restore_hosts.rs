@@ -78,6 +78,7 @@ impl Hosts {
         }
         (0..3).for_each(|host| self.cluster.restart(host).unwrap());
         self.cluster.wait_ready(wait_timeout()).await.unwrap();
+        self.run(0, "etcdtop diagnose --for=0s --accept-change");
         wait_for("a healthy cluster", || self.run(0, "etcdtop health").status.success().then_some(()));
     }
 }
