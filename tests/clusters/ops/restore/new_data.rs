@@ -48,6 +48,7 @@ async fn nospace_is_announced_and_the_restored_lock_does_not_block_its_recovery(
     let [_, recover] = &commands[..] else { panic!("{commands:?}") };
     assert!(member.has_restored_data(&report));
     member.follow(&format!("{recover} --confirm {}", member.cluster.short_name()));
+    member.shell("etcdtop diagnose --for=0s --accept-change");
     member.follow("etcdtop compact --keep 1 --yes");
     assert_eq!(member.get("etcdtop/lock"), "");
 }
