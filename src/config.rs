@@ -23,7 +23,7 @@ pub use environment::{check_variables, env, journal_directory, snapshot_dir, sta
 pub use error::{ConfigError, ValueError};
 pub use layers::{Flags, Inputs};
 pub use load::{
-    config_path, load, load_for_pods, load_without_cluster, named_endpoints, named_file, selecting_context,
+    config_path, context_in_effect, load, load_for_pods, load_without_cluster, named_endpoints, named_file,
 };
 pub use origin::{Origin, Sourced};
 pub use parsers::{parse_duration, parse_positive_duration, parse_size};

@@ -133,11 +133,6 @@ impl<'a> Layers<'a> {
         self.context.as_ref().is_some_and(|context| !matches!(context.origin, Origin::File { .. }))
     }
 
-    pub(super) fn is_cluster_from_context(&self) -> bool {
-        strongest(|name| self.find(name))
-            .is_some_and(|found| matches!(found.text.origin, Origin::Context { .. }))
-    }
-
     /// Chooses the context from `--context`, `ETCDTOP_CONTEXT` or the config file.
     pub(super) fn choose_context(&mut self) -> Result<(), ConfigError> {
         let origin = Origin::Flag("--context".into());

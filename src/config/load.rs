@@ -74,16 +74,22 @@ pub fn named_endpoints(inputs: &Inputs<'_>) -> Result<Option<Vec<Endpoint>>, Con
     Endpoint::parse_list(&text).map(Some).map_err(|error| ConfigError::Invalid(error.to_string()))
 }
 
-/// Returns the context that was named, or the current one unless other endpoints win over it.
-/// It reads no certificate.
-pub fn selecting_context(inputs: &Inputs<'_>) -> Result<Option<String>, ConfigError> {
+/// Returns the name and the endpoints of the context that was named, or of the current one unless other
+/// endpoints win over it. It reads no certificate.
+pub fn context_in_effect(inputs: &Inputs<'_>) -> Result<Option<(String, Vec<Endpoint>)>, ConfigError> {
     let file = read_file(inputs)?;
     let mut layers = Layers::new(inputs, file.as_ref());
     layers.choose_context()?;
-    if !layers.is_context_named() && !layers.is_cluster_from_context() {
+    let Some(context) = layers.context.clone() else { return Ok(None) };
+    if !layers.is_context_named() {
+        layers.choose_target()?;
+    }
+    if layers.target == ContextMatch::Other {
         return Ok(None);
     }
-    Ok(layers.context.map(|context| context.value))
+    let lists = [layers.find_in_file("endpoints"), layers.find_flag("endpoints")].into_iter().flatten();
+    let endpoints = lists.flat_map(|list| Endpoint::parse_list(&list.value).unwrap_or_default());
+    Ok(Some((context.value, endpoints.collect())))
 }
 
 /// Loads the settings of `kubectl etcdtop`. The kubeconfig selects the cluster, so only flags can add

@@ -151,7 +151,13 @@ impl SavedSnapshot {
 
     /// Returns whether it may lack writes, or may not be restorable. It must not displace other snapshots.
     pub(crate) fn is_fallback(&self) -> bool {
-        self.has_no_leader() || self.path.to_string_lossy().ends_with(DRILL_FAILED_SUFFIX)
+        self.has_no_leader() || self.has_failed_drill()
+    }
+
+    /// Returns whether the drill of its save has not passed, and no later one has.
+    pub(crate) fn has_failed_drill(&self) -> bool {
+        self.path.to_string_lossy().ends_with(DRILL_FAILED_SUFFIX)
+            && self.metadata.as_ref().is_none_or(|m| m.verified != Verification::Drill)
     }
 
     /// Returns `None` once retention no longer keeps the snapshot for it.

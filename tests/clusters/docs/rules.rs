@@ -105,14 +105,14 @@ async fn drill_has_the_cluster_label_of_its_snapshot_and_keeps_its_last_success(
         job.expect_exit(code, &[&["snapshot"], args, &flags].concat()).await;
         fs::read_to_string(&file).unwrap()
     };
-    run(0, "prod", &["save"]).await;
+    let saved = job.expect_exit(0, &["snapshot", "save", "--config", &config, "--context", "prod"]).await;
     let passed = run(0, "prod", &["drill"]).await;
     let labels = r#"{cluster="prod",command="snapshot drill"}"#;
     let last_success = format!("etcdtop_last_success_timestamp_seconds{labels}");
     let last_success = passed.lines().find(|line| line.starts_with(&last_success)).unwrap();
     let failed = run(1, "prod", &["drill", "/no/snapshot.db"]).await;
     assert!(failed.contains(last_success) && failed.contains(&format!("success{labels} 0")), "{failed}");
-    let other = run(1, "other", &["drill", "--timeout", "1ms"]).await;
+    let other = run(1, "other", &["drill", saved.out.trim(), "--timeout", "1ms"]).await;
     assert!(other.contains("{cluster=") && !other.contains("other"), "{other}");
 }
 

@@ -62,29 +62,32 @@ async fn two_clusters(peers: fn() -> Vec<(u16, String)>) -> (TestCluster, TestCl
 async fn prune_removes_only_the_files_of_its_context() {
     let (prod, pay) = two_clusters(Vec::new).await;
     let laptop = Laptop::new(&prod, &pay);
-    let by_flag = format!("--endpoints={}", prod.endpoints_text());
-    let mut old = Vec::new();
-    for (cluster, flag) in [(&prod, "--context=prod"), (&pay, "--context=pay"), (&prod, &by_flag)] {
-        old.push(laptop.save(cluster, flag));
-        laptop.save(cluster, flag);
-    }
+    let [prod_by_flag, pay_by_flag] = [&prod, &pay].map(|c| format!("--endpoints={}", c.endpoints_text()));
+    let save_twice =
+        |cluster: &TestCluster, flag: &str| [0, 1].map(|_| laptop.save(cluster, flag))[0].clone();
+    let mut old = vec![save_twice(&prod, &prod_by_flag)];
+    laptop.run("snapshot prune --keep-last=1 --yes --context=pay", 3);
+    old.extend([save_twice(&prod, "--context=prod"), save_twice(&pay, "--context=pay")]);
+    old.push(save_twice(&pay, &pay_by_flag));
     drop((prod, pay));
-    let prune = |flags: &str| {
-        laptop.run(&format!("snapshot prune --keep-last=1 --yes{flags}"), 0);
-        old.iter().map(|file| file.exists()).collect::<Vec<_>>()
+    let count = |flags: &str| {
+        let rows = json(&laptop.run(&format!("snapshot prune --keep-last=1 --dry-run -o json{flags}"), 0));
+        rows.as_array().unwrap().len()
     };
-    let rows = json(&laptop.run("snapshot prune --keep-last=1 --dry-run -o json", 0));
-    assert_eq!(rows.as_array().unwrap().len(), 6, "without a context, all clusters count");
-    assert_eq!(prune(" --context=pay"), [true, false, true]);
+    assert_eq!(count(""), 8, "without a context, all clusters count");
     laptop.choose("prod");
-    assert_eq!(prune(""), [false, false, true]);
-    assert_eq!(prune(&format!(" {by_flag}")), [false, false, false], "endpoints win over current_context");
+    assert_eq!([count(""), count(&format!(" {prod_by_flag}")), count(" --config=/dev/null")], [4, 4, 8]);
+    laptop.run("snapshot prune --keep-last=1 --yes --context=pay", 0);
+    assert_eq!(old.iter().map(|file| file.exists()).collect::<Vec<_>>(), [true, true, false, false]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn drill_takes_the_newest_file_of_its_context() {
     let (prod, pay) = two_clusters(Vec::new).await;
     let laptop = Laptop::new(&prod, &pay);
+    let without_context = laptop.save(&prod, &format!("--endpoints={}", prod.endpoints_text()));
+    laptop.run("--context=pay snapshot drill", 1);
+    laptop.expect_drill("--context=prod snapshot drill", &without_context);
     let of_prod = laptop.save(&prod, "--context=prod");
     let by_etcdctl = |cluster: &TestCluster, name: &str| {
         let file = of_prod.with_file_name(name);

@@ -74,7 +74,8 @@ async fn comparison_fails_for_an_etcd_with_other_data() {
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_replaces_the_old_file_and_is_copied_only_after_its_drill() {
     let host = SavingHost::new().await;
-    let save = "etcdtop snapshot save b/prod.db --context=prod --copy-to=copies --verify=drill";
+    let save =
+        "etcdtop snapshot save b/prod.db --context=prod --copy-to=copies --verify=drill --metrics-file=m";
     host.put(&["1"]);
     host.expect(&format!("mkdir b copies; {save}; cp b/prod.db old.db"), 0, "");
     let old = host.metadata("b/prod.db");
@@ -85,14 +86,17 @@ async fn snapshot_replaces_the_old_file_and_is_copied_only_after_its_drill() {
     let old_file = host.directory.path().join("old.db");
     let restore_old = format!(r#"shift 3; set -- snapshot restore {} "$@""#, old_file.display());
     for (script, code, verified) in [
-        (&*restore_old, 1, Verification::DrillFailed),
         ("exit 1", 1, Verification::Full),
         ("kill -TERM $PPID; exec sleep 60", 143, Verification::Full),
+        (&*restore_old, 1, Verification::DrillFailed),
     ] {
         let etcd = WrappedEtcd::new("etcdutl", &format!(r#"if [ "$2" = restore ]; then {script}; fi"#), "");
         let [(name, cache)] = etcd.env();
         host.expect(&format!("{name}={cache} {save}"), code, "etcdtop snapshot drill");
         host.expect("cmp old.db b/prod.db; cmp old.db copies/prod.db", 0, "");
+        let how = if verified == Verification::Full { r#""drill"} 1"# } else { r#""drill failed"} 0"# };
+        let metric = format!("grep -F 'how={how}' m");
+        host.expect(&metric, 0, "");
         assert_eq!(host.names("copies"), [".prod.db.json", "prod.db"]);
         let new =
             SnapshotMetadata::read_valid(&host.directory.path().join("b/prod.db.drill-failed")).unwrap();

@@ -115,6 +115,8 @@ async fn snapshot_without_a_leader_is_kept_and_copied_but_is_no_new_backup() {
         serde_json::from_str(&etcdctl(&cluster, 1, &["get", "old", "-w", "json"])).unwrap();
     etcdctl(&cluster, 1, &["compact", "--physical", &read["header"]["revision"].to_string()]);
     job.expect_exit(0, &[&nightly[..8], &["--member=m2"]].concat()).await;
+    let fixed = job.directory().join("prod.db");
+    job.expect_exit(0, &["snapshot", "save", fixed.to_str().unwrap(), "--member=m2"]).await;
     let (good, good_metrics) = (snapshots(&directory), snapshot_metrics(&metrics));
     assert_eq!((good.len(), good_metrics.len()), (2, 6));
     cluster.kill(1);
@@ -131,6 +133,10 @@ async fn snapshot_without_a_leader_is_kept_and_copied_but_is_no_new_backup() {
         let (stale, others): (Vec<_>, Vec<_>) = snapshots(&directory).into_iter().partition(has_no_leader);
         assert_eq!((stale.len(), others), (night.min(2), good.clone()));
     }
+    let output = job.expect_exit(1, &["snapshot", "save", fixed.to_str().unwrap(), "--timeout=20s"]).await;
+    assert!(has_key(&fixed, "new") && has_key(output.out.trim().as_ref(), "old"), "{}", output.all());
+    let drilled = job.expect_exit(0, &["snapshot", "drill", job.directory().to_str().unwrap()]).await;
+    assert!(drilled.err.contains("/prod.db: "), "{}", drilled.all());
     let piped = clean_command(program())
         .args(["snapshot", "save", "-", "--timeout=20s", "--endpoints", &endpoint(&cluster, 0)])
         .output()

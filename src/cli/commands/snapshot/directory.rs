@@ -21,6 +21,7 @@ use crate::cli::output::{
 };
 use crate::config::{OutputFormat, Settings, journal_directory, snapshot_dir};
 use crate::host::HostFiles;
+use crate::model::text::quoted_path;
 use crate::model::units::{age, thousands, time_between};
 use crate::model::{Bytes, ClusterId, Revision};
 use crate::ops::journal::history::read_all;
@@ -68,6 +69,8 @@ struct SnapshotRow<'a> {
     is_held: bool,
     #[serde(skip)]
     has_no_leader: bool,
+    #[serde(skip)]
+    has_failed_drill: bool,
     /// Two contexts can have the same cluster id.
     #[serde(skip)]
     context: Option<String>,
@@ -91,6 +94,7 @@ impl<'a> SnapshotRow<'a> {
             is_damaged: saved.is_damaged,
             is_held: saved.is_held(),
             has_no_leader: saved.has_no_leader(),
+            has_failed_drill: saved.has_failed_drill(),
             context: saved.context().map(str::to_owned),
         }
     }
@@ -106,6 +110,9 @@ impl<'a> SnapshotRow<'a> {
             Some(problem) if self.is_damaged => format!("DAMAGED: {problem}"),
             problem => or_dash(problem.or(self.verified)),
         };
+        if self.has_failed_drill && !self.is_damaged {
+            verified.push_str(", DRILL NOT PASSED");
+        }
         if self.has_no_leader {
             verified.push_str(", NO LEADER");
         }
@@ -207,7 +214,17 @@ pub(super) fn run_prune(global: &GlobalArgs, settings: &Settings, args: &PruneAr
     }
     let (directory, mut listing) = read_directory(settings, args.directory.as_deref())?;
     if let Some(context) = Context::find(global)? {
-        context.limit(&mut listing);
+        let without_context = context.limit(&mut listing);
+        // A job that never removes a file must not look good.
+        if listing.snapshots.is_empty() && without_context > 0 {
+            let reason = format!(
+                "no snapshot was removed: those without a context may be of another cluster. To prune the \
+                 files of all clusters, run: etcdtop --config /dev/null snapshot prune {} with your flags",
+                quoted_path(&directory)
+            );
+            print_row(Tone::Critical, "refused", reason);
+            return Ok(Exit::Refused);
+        }
     }
     // etcdctl also writes `FILE.db.part`, and does not lock it.
     listing

@@ -24,7 +24,7 @@ use crate::drill::{DrillError, DrillReport, drill};
 use crate::model::text::printable;
 use crate::os::programs;
 use crate::os::signals::Signals;
-use crate::snapshot::{SnapshotMetadata, Verification, list, verify_and_store};
+use crate::snapshot::{SnapshotMetadata, Verification, is_outdated, list, verify_and_store};
 
 #[derive(Args, Debug)]
 pub struct DrillArgs {
@@ -48,17 +48,20 @@ impl DrillArgs {
         };
         let name = directory.display();
         let listing = list(&directory).map_err(|e| eyre!("no snapshot in {name} can be used: {e}"))?;
+        let all = &listing.snapshots;
+        let current: Vec<_> = all.iter().filter(|saved| !is_outdated(saved, all)).collect();
         let Some(context) = Context::find(global)? else {
-            let Some(newest) = listing.snapshots.into_iter().next() else {
+            let Some(newest) = current.first() else {
                 bail!("no snapshot in {name}: save one, or name another directory");
             };
-            return Ok(newest.path);
+            return Ok(newest.path.clone());
         };
-        match context.newest(&listing.snapshots) {
+        match context.newest(&current) {
             Some(file) => Ok(file.to_owned()),
-            None => {
-                bail!("no snapshot of context {} in {name}: save one, or name a file", printable(&context.0))
-            }
+            None => bail!(
+                "no snapshot of context {} in {name}: save one, or name a file",
+                printable(&context.name)
+            ),
         }
     }
 }

@@ -222,6 +222,7 @@ fn report_drill(run: &mut CommandRun, file: &Path, has_copy: bool) -> bool {
             );
             let next = harmless!("check the file on another host")
                 .by_shell(format!("etcdtop snapshot drill {}", quoted_path(file)))
+                .then(harmless!("save with a longer --timeout").only_if("if that has stopped the drill"))
                 .then(harmless!("save with --verify full on this host").only_if("if it passes only there"))
                 .then(harmless!("save another member with --member").only_if("if it fails there too"));
             let exit = run.signal.map_or(Exit::Failed, Exit::Signal);
@@ -299,8 +300,8 @@ fn advise_on_data_loss(held: &Path, new: &Path) -> NextStep {
         .then(Change::new("remove it").only_if("when you no longer need that file"))
 }
 
-/// The newest snapshot of a cluster for the metrics file. `just_saved` is the newest one, unless its member
-/// had no leader: such a snapshot must not silence the alert for an old backup.
+/// The newest snapshot of a cluster for the metrics file. `just_saved` is the newest one, unless it is a
+/// fallback: such a snapshot must not silence the alert for an old backup.
 /// Without it, the result is unknown if the directory has snapshots of two clusters with this id.
 fn newest_snapshot(
     directory: &Path,
@@ -314,7 +315,8 @@ fn newest_snapshot(
         Err(_) => return NewestSnapshot::Unknown,
     };
     if let Some(file) = just_saved {
-        let found = saved.iter().find(|s| s.path == file && !s.has_no_leader());
+        // Damage has its own alert.
+        let found = saved.iter().find(|s| s.path == file && (s.is_damaged || !s.is_fallback()));
         return found.map_or(NewestSnapshot::Unknown, |found| with_holds(found, &saved));
     }
     if saved.is_empty() {
@@ -326,7 +328,7 @@ fn newest_snapshot(
     }
     mark_other_clusters(&mut saved, cluster, name, None);
     match newest(&saved, cluster) {
-        Some(found) if found.has_no_leader() => NewestSnapshot::Unknown,
+        Some(found) if found.is_fallback() => NewestSnapshot::Unknown,
         Some(found) => with_holds(found, &saved),
         None => NewestSnapshot::Missing,
     }

@@ -126,7 +126,7 @@ fn details(state: &State, saved: &SavedSnapshot) -> Vec<(&'static str, StyledLin
     if saved.has_no_leader() {
         fields.push(field("source", "a member without a leader: newer writes may be missing", WARNING));
     }
-    if let Some(point) = saved.metadata.as_ref().and_then(|metadata| metadata.rollback) {
+    if let Some(point) = saved.rollback_point() {
         fields.push(field("kept", format!("from {point}"), PLAIN));
     }
     if let Some(result) = result {

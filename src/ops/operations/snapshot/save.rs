@@ -31,7 +31,7 @@ use crate::snapshot::{
     DRILL_FAILED_SUFFIX, DirectoryError, DirectorySpace, HoldPolicy, LeafScanner, LeafSummaries,
     MIN_PARTIAL_FILE_AGE, MetadataMember, NewSnapshot, RiskyOperation, RollbackPoint, Snapshot,
     SnapshotError, SnapshotMetadata, SnapshotOrigin, Verification, check_directory, cluster_in_name,
-    remove_partial_file, rename_part, verify_fast, verify_streamed,
+    newest_revision, remove_partial_file, rename_part, verify_fast, verify_streamed,
 };
 
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -275,6 +275,9 @@ fn finalize(
     }
     if matches!(drill, Some(DrillOutcome::Failed(_))) {
         file = files::with_suffix(&file, DRILL_FAILED_SUFFIX);
+    } else if metadata.has_no_leader && revision_of(&part.directory, &file) > Some(metadata.revision) {
+        // A later restore takes the file with the usual name.
+        file = files::with_suffix(&file, ".no-leader");
     }
     metadata.file = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
     if !part.exists() {
@@ -308,6 +311,10 @@ fn finalize(
         drill: drill.map(Box::new),
         ..StepStats::default()
     })
+}
+
+fn revision_of(directory: &Directory, file: &Path) -> Option<Revision> {
+    newest_revision(&Snapshot::unpack(directory.open_file(file).ok()?, file).ok()?).ok()
 }
 
 fn read_part(part: &PartFile, is_cancelled: &Arc<AtomicBool>) -> Result<Snapshot, EtcdError> {
