@@ -175,8 +175,9 @@ impl<'a> PeerGroups<'a> {
         )
     }
 
+    /// A learner of this cluster can be a voter of another one.
     fn conflicting_voters(&self) -> impl Iterator<Item = &RunningPeer<'a>> {
-        self.conflicting.iter().filter(|p| !p.peer.record.is_learner)
+        self.conflicting.iter().filter(|p| !p.peer.record.is_learner || !p.is_in_same_cluster())
     }
 
     /// Returns whether enough conflicting peers for a quorum run, but none says whether it has a leader.
