@@ -117,6 +117,7 @@ async fn member_from_before_a_restore_is_named_until_it_is_repaired() {
     let old_id = member_id(&cluster, 0);
     restore_with_3_4(&mut cluster).await;
     assert!(!etcdctl(&cluster, &["member", "list"]).contains(&old_id));
+    host.expect_exit(0, &["diagnose", "--for=0s", "--accept-change"]).await;
 
     check_documented("upgrade", &expect(&host, &[], 2, "patch_too_old no_backup member_returns").await);
     let table = host.expect_exit(2, &CHECK).await;
