@@ -244,7 +244,7 @@ impl SnapshotBench<'_> {
         }
         let [peer, status, verify, get] = &all_runs;
         let state = if is_cached { "file cached" } else { "file not cached" };
-        print_row(&format!("snapshot status and etcdutl, {state}"), peer, status, "ratio 0.2, 32 MiB");
+        print_row(&format!("snapshot status and etcdutl, {state}"), peer, status, "ratio 1, 32 MiB");
         print_row(&format!("snapshot verify and etcdutl status, {state}"), peer, verify, "-");
         print_row(&format!("snapshot get --namespace and verify, {state}"), verify, get, "ratio 2, 64 MiB");
         Ok(())
