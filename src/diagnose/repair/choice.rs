@@ -486,11 +486,14 @@ pub(super) fn best_source(evidence: &RepairEvidence, running: &[RunningPeer<'_>]
     }
 }
 
-/// Each entry of the WAL can be one more write. A recovery replays them, and then compares again.
+/// Each committed entry of the WAL can be one more write. A recovery replays them, and then compares again.
+/// The other entries may be those of a leader that was cut off, unless there is no other member.
 fn highest_revision(evidence: &RepairEvidence, source: &RepairSource) -> Option<Revision> {
     match source {
         RepairSource::OwnDb(in_db) => {
-            Some(Revision(in_db.0.saturating_add_unsigned(evidence.own.entries_to_replay())))
+            let doubtful = if evidence.is_alone() { 0 } else { evidence.own.uncommitted_entries };
+            let entries = evidence.own.entries_to_replay().saturating_sub(doubtful);
+            Some(Revision(in_db.0.saturating_add_unsigned(entries)))
         }
         _ => source.revision(),
     }

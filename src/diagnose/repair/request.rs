@@ -17,7 +17,7 @@
 //!
 //! | | case | result |
 //! |---|---|---|
-//! | 3 | Recovery: the WAL has entries that the db lacks. The plan replays them. | they count in 4 and 5 |
+//! | 3 | Recovery: the WAL has entries that the db lacks. The plan replays them. | committed ones count in 4 and 5 |
 //! | 4 | Recovery: a file or a running peer of the same cluster has a higher revision. | **blocks** |
 //! | 5 | Not 4, but another copy is newer, or may be. With 8, it must be newer than that cluster. | warns |
 //! | 6 | A left-out peer runs, and is not apart. | **blocks** |
@@ -56,6 +56,7 @@ pub struct ClusterRequest<'a> {
     /// Whether the data comes from the db of this host.
     /// Otherwise the user has chosen a file, maybe an old one on purpose.
     pub is_recovery: bool,
+    /// The chosen data has all writes of its cluster up to this revision.
     pub revision: Revision,
     /// The member that this host becomes.
     pub name: &'a str,
@@ -423,11 +424,16 @@ fn check_recovery_source(evidence: &RepairEvidence, request: &ClusterRequest<'_>
         RepairSource::OwnDb(_) | RepairSource::Unknown => return None,
     };
     let newer = format_revision(revision);
-    let chosen = format_revision(request.revision);
-    Some(Objection::block(
-        format!("{place} has revision {newer}, and the chosen data has only {chosen}"),
-        next,
-    ))
+    let chosen = describe_chosen(evidence, request);
+    Some(Objection::block(format!("{place} has revision {newer}, and {chosen}"), next))
+}
+
+fn describe_chosen(evidence: &RepairEvidence, request: &ClusterRequest<'_>) -> String {
+    let revision = format_revision(request.revision);
+    if request.is_recovery && evidence.own.uncommitted_entries > 0 && !evidence.is_alone() {
+        return format!("the writes of this host after revision {revision} may never have been committed");
+    }
+    format!("the chosen data has only {revision}")
 }
 
 fn newest_peer_or_file(evidence: &RepairEvidence) -> Option<RepairSource> {
@@ -451,7 +457,7 @@ fn describe_newer_copy(evidence: &RepairEvidence, request: &ClusterRequest<'_>) 
     let quorum = if request.is_recovery { None } else { OldQuorum::find(evidence) };
     let named_loss = quorum.as_ref().and_then(|quorum| quorum.revision);
     if let Some(newer) = describe_newer(evidence, named_loss.max(Some(request.revision))) {
-        return Some(format!("{newer}, and the chosen data has only {}", format_revision(request.revision)));
+        return Some(format!("{newer}, and {}", describe_chosen(evidence, request)));
     }
     if quorum.is_some_and(|quorum| !quorum.is_behind(request)) {
         return None;

@@ -480,8 +480,9 @@ fn entries_that_only_the_wal_has_are_named() {
 #[test]
 fn db_with_its_wal_comes_before_a_snapshot_that_may_be_older() {
     let mut evidence = World { snapshot: Some(31), ..world(&[STOPPED; 3]) }.observe(0);
-    for (entries, is_own) in [(10, false), (11, true)] {
+    for (entries, uncommitted, is_own) in [(10, 0, false), (11, 0, true), (30, 20, false), (30, 19, true)] {
         evidence.own.unapplied_entries = entries;
+        evidence.own.uncommitted_entries = uncommitted;
         let Repair::StartOthers { last_resort, .. } = choose_repair(&evidence).repair else { panic!() };
         assert_eq!(last_resort == RepairSource::OwnDb(Revision(20)), is_own);
     }

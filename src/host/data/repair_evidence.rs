@@ -509,6 +509,7 @@ fn add_report(own: &mut OwnMember, report: &DataReport) {
     own.can_rebuild_db = wal.is_complete && (own.is_db_absent || report.db_damage.is_some());
     if let Some(applied) = report.db.and_then(|db| db.applied) {
         own.unapplied_entries = wal.unapplied_entries(applied);
+        own.uncommitted_entries = wal.uncommitted_entries(applied);
     }
 }
 

@@ -53,6 +53,8 @@ pub struct ReplayedWal {
     pub entries: u64,
     /// The revision after the replay, before it is raised.
     pub revision: Revision,
+    /// The cluster is known to have committed the writes up to this revision.
+    pub committed_revision: Revision,
     pub keys: u64,
 }
 

@@ -325,6 +325,11 @@ impl WalPosition {
         let has_all = self.committed <= self.last_index;
         applied.behind(if has_all { self.last_write } else { self.committed })
     }
+
+    /// Returns how many of those entries a later leader may have replaced.
+    pub fn uncommitted_entries(&self, applied: RaftIndex) -> u64 {
+        applied.max(self.committed).behind(self.last_write)
+    }
 }
 
 /// Newest write of a db file.

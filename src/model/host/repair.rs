@@ -105,6 +105,8 @@ pub struct OwnMember {
     /// The number of entries of the WAL that the db lacks, up to the last write.
     /// Without a db, those that the best copy lacks.
     pub unapplied_entries: u64,
+    /// How many of the entries that the db lacks are above the commit index of the WAL.
+    pub uncommitted_entries: u64,
     /// Whether the db is damaged or absent, and etcd can build it again from the WAL.
     pub can_rebuild_db: bool,
     /// Set if only the newest transaction of the db is damaged.

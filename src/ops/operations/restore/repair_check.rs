@@ -23,6 +23,7 @@ use super::check_list::{OldClusterAdvice, RestoreChecks};
 use super::survivor::Survivor;
 use super::target::MemberRestore;
 use super::wal::has_data_dir;
+use super::wal_writes::WalWrites;
 use crate::advice::change::harmless;
 use crate::advice::copy_table::CopyRow;
 use crate::diagnose::repair::{
@@ -108,7 +109,10 @@ impl RestoreChecks {
 
 impl MemberRestore {
     pub(super) async fn check_repair(&self) -> RepairCheck {
-        self.check_repair_at(self.status.revision).await
+        match self.wal_writes {
+            WalWrites::Replayed(replayed) => self.check_repair_at(replayed.committed_revision).await,
+            _ => self.check_repair_at(self.status.revision).await,
+        }
     }
 
     /// `revision` is that of the chosen data.
@@ -183,7 +187,7 @@ impl MemberRestore {
     }
 
     /// Returns the evidence of the directory that the restore replaces.
-    async fn read_target(&self) -> RepairEvidence {
+    pub(super) async fn read_target(&self) -> RepairEvidence {
         let host = HostFiles::this();
         let stored = stored_setups(&host).find(|setup| has_data_dir(setup, &self.data.path));
         let setup = stored.or_else(|| container_with_data(&host, &self.data.path));

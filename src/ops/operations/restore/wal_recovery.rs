@@ -2,6 +2,7 @@
 //!
 //! A private etcd replays them before the plan is shown, so the plan and its checks have the real revision.
 //! If that is impossible, the plan counts the loss, and is blocked without `--accept-wal-loss`.
+//! Entries that may never have been committed are kept too, but do not make this host newer than another copy.
 //!
 //! Example: after a power cut, the db has revision 134, and the WAL has 66 later puts. The plan keeps
 //! revision 200. Without an etcd program it is blocked, and keeps revision 134 only with that flag.
@@ -22,7 +23,8 @@ use crate::model::{RaftIndex, Revision};
 use crate::ops::plan::conditions::Refusal;
 use crate::ops::plan::{CheckResult, PreflightCheck};
 use crate::snapshot::{
-    RestoredState, WalError, applied_index, cluster_release, compact_revision, read_damaged_wal, read_wal,
+    HistoryComparison, RestoredState, Snapshot, WalError, applied_index, cluster_release, compact_revision,
+    compare_history, read_damaged_wal, read_wal,
 };
 use crate::wal_replay::{WalReplayError, replay_wal};
 
@@ -125,6 +127,7 @@ impl MemberRestore {
             last_write: wal.last_write.0,
             entries,
             revision: status.revision,
+            committed_revision: self.find_committed_revision(wal, &copy, status.revision).await,
             keys: status.total_key,
         });
         self.etcd_in_process = etcd.in_process;
@@ -133,6 +136,33 @@ impl MemberRestore {
         self.status = status;
         self.snapshot = copy;
         Ok(())
+    }
+
+    /// A leader that is cut off still adds entries to its WAL, while the others commit different ones.
+    /// `replayed` is the db with all entries, and has `revision`.
+    async fn find_committed_revision(
+        &self,
+        wal: WalPosition,
+        replayed: &Snapshot,
+        revision: Revision,
+    ) -> Revision {
+        let doubtful = wal.uncommitted_entries(self.applied_index());
+        if doubtful == 0 || self.former_members.len() == 1 {
+            return revision;
+        }
+        // An entry raises the revision by one at most.
+        let mut committed = Revision(revision.0.saturating_sub_unsigned(doubtful)).max(self.file_revision);
+        // A copy has only committed writes.
+        for copy in self.read_target().await.copies {
+            if copy.is_current
+                && (committed < copy.revision && copy.revision <= revision)
+                && let Ok(file) = Snapshot::open(&copy.path)
+                && compare_history(&file, replayed) == Ok(HistoryComparison::Same)
+            {
+                committed = copy.revision;
+            }
+        }
+        committed
     }
 
     /// Another release could apply an entry differently.

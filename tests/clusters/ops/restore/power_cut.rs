@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use etcd_client::{AlarmAction, AlarmType, Client, PutOptions};
 use etcdtop::sandbox::SandboxOptions;
-use etcdtop::snapshot::{Snapshot, cluster_release};
+use etcdtop::snapshot::{Snapshot, cluster_release, read_wal};
 use serde_json::Value;
 
 use super::single_member::SingleMember;
@@ -246,6 +246,76 @@ async fn snapshot_that_is_newer_than_the_db_alone_does_not_replace_the_wal() {
     let report = json(&member.host.confirm(&command, 0));
     assert!(report["copies"].as_array().unwrap().iter().any(|row| row["revision"] == 2 + WRITES), "{report}");
     assert_eq!(kept_revision(&report), 3 + WRITES);
+}
+
+/// Returns three members, of which m1 is the leader and has revision 2 in its db.
+async fn cluster_with_leader_m1(host: &RestoreHost) -> (TestCluster, Client) {
+    host.install_etcdutl(NEWEST, "");
+    host.install_etcd(NEWEST, "");
+    fs::create_dir(host.path("backups")).unwrap();
+    let (version, extra_args) = (Some(NEWEST.into()), vec![NO_COMMITS.into()]);
+    let cluster =
+        TestCluster::start(SandboxOptions { version, extra_args, ..SandboxOptions::default() }).await;
+    let mut client = commit_db(&cluster, host).await;
+    let id = client.status().await.unwrap().header().unwrap().member_id();
+    let leader = cluster.members()[cluster.leader()].client.raw();
+    Client::connect([leader], None).await.unwrap().move_leader(id).await.unwrap();
+    assert_eq!(cluster.leader(), 0);
+    (cluster, client)
+}
+
+fn save_backup(cluster: &TestCluster, member: usize, host: &RestoreHost) {
+    let mut etcdctl = clean_command(&cluster.binaries().etcdctl);
+    etcdctl.args(["--endpoints", cluster.members()[member].client.raw(), "snapshot", "save"]);
+    assert!(etcdctl.arg(host.path("backups/last.db")).output().unwrap().status.success());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
+async fn failed_writes_of_a_cut_off_leader_do_not_outweigh_a_snapshot() {
+    let host = RestoreHost::new();
+    let (mut cluster, client) = cluster_with_leader_m1(&host).await;
+    let wal = data_of(&cluster).join("member/wal");
+    let last_index = || read_wal(&wal).unwrap().unwrap().last_index.0.cast_signed();
+    let before = last_index();
+    (1..3).for_each(|member| cluster.kill(member));
+    for number in 0..2 * WRITES {
+        let mut client = client.clone();
+        tokio::spawn(async move { client.put(format!("failed/{number}"), "", None).await });
+    }
+    wait_for("the puts in the WAL", || (last_index() >= before + 2 * WRITES).then_some(()));
+    cluster.kill(0);
+    (1..3).for_each(|member| cluster.restart(member).unwrap());
+    let m2 = cluster.members()[1].client.raw();
+    wait_for("a new leader", || {
+        let mut etcdctl = clean_command(&cluster.binaries().etcdctl);
+        etcdctl.args(["--endpoints", m2, "get", "key"]).output().unwrap().status.success().then_some(())
+    });
+    put_keys(&mut Client::connect([m2], None).await.unwrap()).await;
+    save_backup(&cluster, 1, &host);
+    (1..3).for_each(|member| cluster.kill(member));
+
+    let refusal = host.confirm(&format!("{} --snapshot-dir=@/backups", recover(&cluster)), 3);
+    host.confirm(last_command(&refusal), 0);
+    cluster.restart(0).unwrap();
+    assert_eq!(count_keys(&cluster, &[]), WRITES);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshot_with_the_last_acknowledged_write_does_not_replace_the_wal() {
+    let host = RestoreHost::new();
+    let (mut cluster, mut client) = cluster_with_leader_m1(&host).await;
+    let member = data_of(&cluster).join("member");
+    let old = fs::read(member.join("snap/db")).unwrap();
+    put_keys(&mut client).await;
+    save_backup(&cluster, 0, &host);
+    (0..3).for_each(|member| cluster.kill(member));
+    fs::write(member.join("snap/db"), old).unwrap();
+    let wal = read_wal(&member.join("wal")).unwrap().unwrap();
+    assert!(wal.committed < wal.last_write, "{wal:?}");
+    let report = json(&host.confirm(&format!("{} --snapshot-dir=@/backups", recover(&cluster)), 0));
+    assert!(report["copies"].as_array().unwrap().iter().any(|row| row["revision"] == 2 + WRITES), "{report}");
+    assert_eq!(kept_revision(&report), 2 + WRITES);
 }
 
 #[tokio::test(flavor = "multi_thread")]
