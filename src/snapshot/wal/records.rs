@@ -164,6 +164,9 @@ pub(super) fn visit_intact_records(path: &Path, mut visit: impl FnMut(&WalRecord
     let mut previous_checksum = 0;
     while let Some((header, after)) = rest.split_first_chunk() {
         rest = after;
+        if *header == [0; 8] {
+            continue;
+        }
         let (length, _) = decode_header(*header);
         let Some(message) = usize::try_from(length).ok().and_then(|length| rest.get(..length)) else {
             continue;

@@ -73,17 +73,22 @@ impl MemberRestore {
 
     fn read_own_wal(&self) -> Result<WalPosition, WalLoss> {
         let directory = self.wal();
-        match read_wal(&directory) {
-            Ok(Some(wal)) => Ok(wal),
-            Ok(None) => Err(WalLoss::uncounted(format!("{} has no WAL", directory.display()))),
-            Err(WalError::Io(e)) => Err(WalLoss::uncounted(format!("{}: {e}", directory.display()))),
-            Err(damage) => Err(WalLoss {
-                entries: read_damaged_wal(&directory)
-                    .ok()
-                    .map(|wal| wal.unapplied_entries(self.applied_index())),
-                ..WalLoss::uncounted(format!("the WAL is damaged ({damage})"))
-            }),
-        }
+        let applied = self.applied_index();
+        // This comes first, because the WAL of a running member grows.
+        let intact = read_damaged_wal(&directory).ok();
+        let damage = match read_wal(&directory) {
+            Ok(Some(wal)) => match find_early_end(wal, intact, applied) {
+                Some(damage) => damage,
+                None => return Ok(wal),
+            },
+            Ok(None) => return Err(WalLoss::uncounted(format!("{} has no WAL", directory.display()))),
+            Err(WalError::Io(e)) => return Err(WalLoss::uncounted(format!("{}: {e}", directory.display()))),
+            Err(damage) => damage.to_string(),
+        };
+        Err(WalLoss {
+            entries: intact.map(|wal| wal.unapplied_entries(applied)),
+            ..WalLoss::uncounted(format!("the WAL is damaged ({damage})"))
+        })
     }
 
     /// Replaces the db of the plan by a copy with the pending writes.
@@ -188,6 +193,23 @@ impl MemberRestore {
         let Some(planned) = self.last_wal_write else { return false };
         matches!(read_wal(&self.wal()), Ok(Some(wal)) if wal.last_write > planned)
     }
+}
+
+/// etcd takes an empty sector or a wrong length anywhere in its last file for an interrupted write, and
+/// ignores the rest. `intact` is the position of all intact records.
+fn find_early_end(wal: WalPosition, intact: Option<WalPosition>, applied: RaftIndex) -> Option<String> {
+    let end = wal.last_index.0;
+    if let Some(intact) = intact
+        && ((intact.term, intact.last_index) > (wal.term, wal.last_index)
+            || intact.committed > wal.committed.max(wal.last_index))
+    {
+        return Some(format!("it breaks off after entry {end}, but has later records"));
+    }
+    // A follower can apply an entry while it writes that entry to its WAL.
+    if wal.last_index.behind(applied) > 1 {
+        return Some(format!("it ends at entry {end}, and the db has applied entry {}", applied.0));
+    }
+    None
 }
 
 fn describe_failure(entries: u64, error: &WalReplayError) -> WalLoss {

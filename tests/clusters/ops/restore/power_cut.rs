@@ -1,6 +1,7 @@
 //! `recover quorum` keeps the writes that only the WAL has. The members commit their db only for a snapshot.
 
 use std::fs;
+use std::ops::Range;
 use std::path::PathBuf;
 
 use etcd_client::{AlarmAction, AlarmType, Client, PutOptions};
@@ -199,6 +200,54 @@ async fn recovery_with_a_damaged_wal_counts_the_loss_and_needs_its_flag() {
     let refusal = member.host.confirm(&recover(&member.cluster), 3);
     assert_eq!(json(&refusal)["wal_entries_lost"], WRITES);
     assert_eq!(kept_revision(&json(&member.host.confirm(last_command(&refusal), 0))), 2);
+}
+
+/// Returns the range of the frame that has `text`.
+fn find_frame(wal: &[u8], text: &str) -> Range<usize> {
+    let at = memchr::memmem::find(wal, text.as_bytes()).unwrap();
+    let mut frame = 0..0;
+    while frame.end <= at {
+        let length = u32::from_le_bytes(*wal[frame.end..].first_chunk().unwrap()) as usize;
+        frame = frame.end..frame.end + 8 + length.next_multiple_of(8);
+    }
+    frame
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hole_in_the_wal_needs_the_flag_and_a_torn_last_write_does_not() {
+    let mut member = SingleMember::start(NEWEST, &[NO_COMMITS]).await;
+    member.host.install_etcd(NEWEST, "");
+    let mut client = Client::connect([member.cluster.endpoints_text()], None).await.unwrap();
+    for prefix in ["old", "new"] {
+        commit_db(&member.cluster, &member.host).await;
+        for number in 0..WRITES {
+            client.put(format!("{prefix}/{number}"), "v".repeat(2_000), None).await.unwrap();
+        }
+    }
+    member.cluster.kill(0);
+    let file = data_of(&member.cluster).join("member/wal/0000000000000000-0000000000000000.wal");
+    let whole = fs::read(&file).unwrap();
+    let plan = |bytes: Vec<u8>, code| {
+        fs::write(&file, bytes).unwrap();
+        let plan = json(&member.host.confirm(&format!("{} --dry-run", recover(&member.cluster)), code));
+        [&plan["wal_entries_replayed"], &plan["wal_entries_lost"]].map(|count| count.as_i64().unwrap())
+    };
+    let with_zeros = |key: &str, length: usize| {
+        let mut bytes = whole.clone();
+        let sector = (find_frame(&whole, key).start + 100).next_multiple_of(512);
+        bytes[sector..sector + length].fill(0);
+        bytes
+    };
+    let mut wrong_length = whole.clone();
+    wrong_length[find_frame(&whole, "new/10").start + 4] ^= 1;
+
+    for bytes in [with_zeros("new/10", 512), with_zeros("old/10", 512), wrong_length] {
+        assert_eq!(plan(bytes, 3), [0, WRITES]);
+    }
+    plan(with_zeros("old/10", 1 << 20), 3);
+    for length in [512, 1 << 20] {
+        assert_eq!(plan(with_zeros("new/19", length), 0), [WRITES - 1, 0]);
+    }
 }
 
 /// A script plays containerd's ctr.
