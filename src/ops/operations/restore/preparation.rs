@@ -1,7 +1,8 @@
 //! Completes a restore with what needs other programs: etcdutl, the replay of the WAL, and the final id.
 //!
 //! A watcher gets no event and no error if the revision goes back. So a restore raises the revision, and
-//! marks it as compacted. The id says whether it does, and by how much, so all members get the same revision.
+//! marks it as compacted. The id says whether it does, and to which revision, so all members get the same one.
+//! That revision follows the clock. So it is above that of each earlier restore, whichever file is restored.
 //! Only if the first host has no etcdutl that can do that, data that is not of Kubernetes keeps its revision.
 //!
 //! Example: m1 has etcdutl 3.5.9, and m2 has 3.5.21. With the id from m1, both keep the revision, and the
@@ -16,11 +17,6 @@ use crate::model::Revision;
 use crate::model::version::Release;
 use crate::poll::memory::state_of_this_host;
 use crate::snapshot::{Platform, Snapshot, compact_revision, newest_revision};
-
-/// etcd's guide raises the revision by this number, for the writes that a snapshot lacks.
-const UNSEEN_WRITES: i64 = 1_000_000_000;
-/// An id has 13 digits for its number.
-const MAX_BUMP: i64 = 9_000_000_000_000;
 
 impl MemberRestore {
     /// Changes no file of the member. It may mount the image of etcd for a moment, and run a private etcd.
@@ -71,23 +67,22 @@ impl MemberRestore {
 
     fn choose_id(&mut self, can_bump: bool) {
         let old_revision = self.read_old_revision();
-        let mut bump = self.new_id.started_at;
-        // Each earlier restore has added its time, so the old cluster can be further ahead than that.
-        let distance = old_revision.0.saturating_sub(self.status.revision.0);
-        if (bump..MAX_BUMP).contains(&distance) {
-            bump = distance + UNSEEN_WRITES;
-        }
-        self.new_id = if can_bump && self.platform == Platform::Other {
-            RestoreId::with_bump_mark(bump, &self.contents)
+        let in_file = self.status.revision.max(self.compact_revision);
+        let asked_for = Revision(in_file.0.saturating_add(self.request.pasted.bump));
+        let highest = old_revision.max(asked_for);
+        let time = self.new_id.time_above(highest);
+        self.new_id = if can_bump {
+            RestoreId::with_bump_mark(time, &self.contents)
         } else {
-            RestoreId::new(bump, &self.contents)
+            RestoreId::new(self.new_id.started_at, &self.contents)
         };
         if self.stage != RestoreStage::NotPrepared {
             return;
         }
         self.old_revision = old_revision;
         let is_continued = self.data.restore_directory(&self.id.to_string()).exists()
-            && self.id.has_bump_mark(&self.contents) == self.new_id.has_bump_mark(&self.contents);
+            && self.id.has_bump_mark(&self.contents) == self.new_id.has_bump_mark(&self.contents)
+            && self.id.time_above(highest) == self.id.started_at;
         if self.request.restore_id.is_none() && !is_continued {
             self.id = self.new_id.clone();
         }

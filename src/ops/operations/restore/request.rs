@@ -7,10 +7,24 @@ use ring::digest::{SHA256, digest};
 
 use super::survivor::Survivor;
 use crate::host::static_pods::StaticPods;
-use crate::model::ConnectionFlags;
 use crate::model::installation::InstallationKind;
+use crate::model::{ConnectionFlags, Revision};
 use crate::poll::peer_check::PeerCheckOptions;
 use crate::snapshot::hex;
+
+/// The revision of a restore rises faster than a cluster writes on average. It stays below 10^14, because
+/// some JSON libraries keep only 14 digits.
+const REVISIONS_PER_MILLISECOND: i64 = 10;
+/// etcd's guide raises the revision by this number, for the writes that a snapshot lacks.
+const UNSEEN_WRITES: i64 = 1_000_000_000;
+/// An id has 13 digits for its time.
+pub(super) const MAX_REVISION: i64 = 9_000_000_000_000 * REVISIONS_PER_MILLISECOND;
+
+/// Returns the value of `--bump-revision` for a file with `revision`, at a time in milliseconds since 1970.
+pub(super) const fn bump_at(time: i64, revision: Revision) -> i64 {
+    let target = time * REVISIONS_PER_MILLISECOND;
+    if target > revision.0 { target.saturating_sub(revision.0) } else { UNSEEN_WRITES }
+}
 
 /// A field that is `None` or empty is taken from etcd's static pod, the metadata file or an earlier run.
 pub struct RestoreRequest {
@@ -61,7 +75,7 @@ impl RestoreRequest {
 /// So members with different data or revisions can never form one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RestoreId {
-    /// The time is in milliseconds since 1970, or later. It is also the value of `--bump-revision`.
+    /// The time is in milliseconds since 1970, or later. It decides the revision of the new cluster.
     pub(super) started_at: i64,
     /// The checksum covers the snapshot and the members.
     checksum: String,
@@ -88,7 +102,15 @@ impl RestoreId {
         Self { started_at, checksum: hex(&checksum.as_ref()[..6]) }
     }
 
-    /// The mark tells all hosts to raise the revision. Data of Kubernetes needs none: it is always raised.
+    /// Returns the time of this id, or a later one if a cluster with `revision` is ahead of the clock.
+    pub(super) fn time_above(&self, revision: Revision) -> i64 {
+        if (self.started_at * REVISIONS_PER_MILLISECOND..MAX_REVISION).contains(&revision.0) {
+            return (revision.0 + UNSEEN_WRITES) / REVISIONS_PER_MILLISECOND;
+        }
+        self.started_at
+    }
+
+    /// The mark tells all hosts to raise the revision to that of the time.
     pub(super) fn with_bump_mark(started_at: i64, contents: &str) -> Self {
         Self::new(started_at, &format!("{contents} bump"))
     }

@@ -22,7 +22,7 @@ use itertools::Itertools;
 use jiff::Timestamp;
 use thiserror::Error;
 
-use super::request::{RestoreId, RestoreRequest};
+use super::request::{MAX_REVISION, RestoreId, RestoreRequest, bump_at};
 use super::wal::{WalSetting, has_data_dir};
 use super::wal_writes::WalWrites;
 use crate::advice::installation::Repairs;
@@ -78,7 +78,7 @@ pub enum RestoreError {
          --bump-revision and --mark-compacted"
     )]
     NoBump,
-    #[error("--bump-revision is more than the {0} that this restore adds: remove it and --mark-compacted")]
+    #[error("--bump-revision is more than the {0} that this restore can add: remove it and --mark-compacted")]
     SmallerBump(i64),
     #[error("{0}. Use another file: etcdtop snapshot list shows the saved snapshots")]
     Snapshot(SnapshotError),
@@ -311,10 +311,9 @@ impl MemberRestore {
             return Ok(());
         }
         let has_started = self.request.restore_id.is_some() || self.stage == RestoreStage::Prepared;
-        if has_started && self.bump().is_none() {
-            return Err(RestoreError::NoBump);
-        }
-        let bump = self.id.started_at;
+        // A new id leaves room for the flag.
+        let room = (MAX_REVISION - 1).saturating_sub(self.status.revision.0).max(0);
+        let bump = if has_started { self.bump().ok_or(RestoreError::NoBump)? } else { room };
         if pasted.bump > bump {
             return Err(RestoreError::SmallerBump(bump));
         }
@@ -420,10 +419,11 @@ impl MemberRestore {
 
     /// Returns the value of `--bump-revision`. See `preparation.rs`.
     pub(super) fn bump(&self) -> Option<i64> {
-        if self.platform == Platform::Other && !self.id.has_bump_mark(&self.contents) {
-            return None;
+        if self.id.has_bump_mark(&self.contents) {
+            return Some(bump_at(self.id.started_at, self.status.revision));
         }
-        Some(self.id.started_at)
+        // Such an id for Kubernetes is of etcdtop 0.2, which has added the time on the other members.
+        if self.platform == Platform::Other { None } else { Some(self.id.started_at) }
     }
 
     /// Returns whether a watcher may wait for a revision that the new cluster has not reached.

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use etcd_client::{AlarmAction, AlarmType, Client, PutOptions};
 use etcdtop::sandbox::SandboxOptions;
-use etcdtop::snapshot::{Snapshot, cluster_release, read_wal};
+use etcdtop::snapshot::{Snapshot, cluster_release, read_wal, sample_writes};
 use serde_json::Value;
 
 use super::single_member::SingleMember;
@@ -53,8 +53,8 @@ fn recover(cluster: &TestCluster) -> String {
 
 /// Returns the revision of a recovery before it was raised.
 fn kept_revision(report: &Value) -> i64 {
-    let (bump, _) = report["restore_id"].as_str().unwrap().split_once('-').unwrap();
-    report["revision"].as_i64().unwrap() - bump.parse::<i64>().unwrap()
+    let db = PathBuf::from(report["data_dir"].as_str().unwrap()).join("member/snap/db");
+    sample_writes(&Snapshot::open(&db).unwrap())[0].revision.0
 }
 
 /// Writes revision 2, and commits the db of m1 with the version of its cluster.

@@ -6,11 +6,11 @@ use etcd_client::{Client, WatchOptions};
 use serde_json::Value;
 
 use super::single_member::SingleMember;
-use super::{RestoreHost, etcdutl};
+use super::{ALONE, RestoreHost, etcdutl};
 use crate::common::process::install;
 use crate::common::run::json;
 use crate::common::wait_timeout;
-use crate::support::cluster::test_each_version;
+use crate::support::cluster::{NEWEST, test_each_version};
 
 fn revision(report: &Value) -> i64 {
     report["revision"].as_i64().unwrap()
@@ -54,6 +54,56 @@ async fn revision_rises_also_with_a_snapshot_from_before_two_restores() {
         member.restart().await;
         assert!(member.has_restored_data(&report));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn revision_rises_also_on_a_host_that_has_lost_all_traces_of_two_restores() {
+    let mut member = SingleMember::newest().await;
+    member.put("key", "saved");
+    member.save("first.db");
+    let mut last = 0;
+    for _ in 0..2 {
+        member.stop();
+        fs::copy(member.host.path("last.db"), member.host.path("prod.db")).unwrap();
+        last = revision(&member.restore("--confirm=m1").0);
+        member.restart().await;
+        member.put("key", "later");
+    }
+    member.stop();
+    let host = new_host_with(&member, "first.db");
+    let report = json(&host.expect(&format!("{ALONE} --confirm=m1 -o json"), 0, ""));
+    assert!(revision(&report) > last + 1, "{last}: {report}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn revision_rises_also_after_a_raise_beyond_the_clock() {
+    let mut member = SingleMember::newest().await;
+    member.put("key", "saved");
+    member.save("prod.db");
+    member.stop();
+    let ahead = revision(&member.restore("--confirm=m1 --bump-revision=50000000000000 --mark-compacted").0);
+    assert!(ahead >= 50_000_000_000_002, "{ahead}");
+    member.restart().await;
+    member.put("key", "later");
+    member.stop();
+    let report =
+        json(&new_host_with(&member, "last.db").expect(&format!("{ALONE} --confirm=m1 -o json"), 0, ""));
+    assert!(revision(&report) > ahead + 1_000_000, "{ahead}: {report}");
+
+    // Only the old db shows how far the cluster was.
+    let data = member.cluster.directory().join("m1");
+    let host = new_host_with(&member, "prod.db");
+    fs::create_dir(host.path("data")).unwrap();
+    fs::rename(data.join("member"), host.path("data/member")).unwrap();
+    let report = json(&host.expect(&format!("{ALONE} --confirm=m1 -o json"), 0, ""));
+    assert!(revision(&report) > ahead + 1_000_000, "{ahead}: {report}");
+}
+
+fn new_host_with(member: &SingleMember, file: &str) -> RestoreHost {
+    let host = RestoreHost::new();
+    host.install_etcdutl(NEWEST, "");
+    fs::copy(member.host.path(file), host.path("prod.db")).unwrap();
+    host
 }
 
 /// A script plays etcdutl 3.5.9, which lacks `--bump-revision`.
