@@ -55,7 +55,8 @@ fn own_rows(evidence: &RepairEvidence) -> Vec<CopyRow> {
         rows.push(CopyRow::new("its db, one transaction earlier", Some(previous.revision), "valid"));
     }
     if own.unapplied_entries > 0 {
-        rows.push(CopyRow::new("its WAL", None, format!("{} later entries", own.unapplied_entries)));
+        let noun = if own.unapplied_entries == 1 { "entry" } else { "entries" };
+        rows.push(CopyRow::new("its WAL", None, format!("{} later {noun}", own.unapplied_entries)));
     }
     rows
 }

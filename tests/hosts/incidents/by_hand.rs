@@ -218,7 +218,7 @@ fn second_incident_after_a_recovery_does_not_start_the_old_cluster() {
         restart_after(m1, loss);
         wait_for_crash_loop(m1);
         m1.run("systemctl stop etcd");
-        make_cluster(m1, &diagnose(m1).expect_state("its WAL", "later entries"));
+        make_cluster(m1, &diagnose(m1).expect_state("its WAL", "later entr"));
     }
 
     m1.run(&etcdctl(m1, "member add m2 --peer-urls=https://10.77.0.2:2380"));

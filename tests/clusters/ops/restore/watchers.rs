@@ -37,7 +37,7 @@ async fn restore_under_a_watcher(version: &str) {
     assert!(end.canceled() && end.compact_revision() == revision(&report), "{end:?}");
 }
 
-test_each_version!(old_watch_is_cancelled, restore_under_a_watcher);
+test_each_version!(old_watch_is_cancelled, restore_under_a_watcher, guard);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn revision_rises_also_with_a_snapshot_from_before_two_restores() {
