@@ -16,6 +16,7 @@ use jiff::Timestamp;
 use super::check_list::RestoreChecks;
 use super::expected_cluster::ExpectedCluster;
 use super::report::{RestoreNotes, RestoreReport};
+use super::request::bump_at;
 use crate::advice::change::{Change, harmless};
 use crate::advice::copy_table::CopyRow;
 use crate::advice::guide::GuideLine;
@@ -141,8 +142,7 @@ impl GuidedRecovery {
             .iter()
             .flat_map(|m| m.peer_urls.iter().map(move |url| format!("{}={url}", m.name)))
             .join(",");
-        // With the time, a second restore of the same file raises the revision further.
-        let bump = Timestamp::now().as_millisecond().to_string();
+        let bump = bump_at(Timestamp::now().as_millisecond(), self.expected.revision).to_string();
         let mut lines = Vec::new();
         for line in *guide {
             if !line.has_placeholder("{name}") || started.is_empty() {

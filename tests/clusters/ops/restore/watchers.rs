@@ -73,6 +73,10 @@ async fn revision_rises_also_on_a_host_that_has_lost_all_traces_of_two_restores(
     let host = new_host_with(&member, "first.db");
     let report = json(&host.expect(&format!("{ALONE} --confirm=m1 -o json"), 0, ""));
     assert!(revision(&report) > last + 1, "{last}: {report}");
+
+    let guide = host.expect("--installation=statefulset --dry-run", 0, "--mark-compacted").all();
+    let bump = guide.split_whitespace().find_map(|word| word.strip_prefix("--bump-revision=")).unwrap();
+    assert!(2 + bump.parse::<i64>().unwrap() > last + 1, "{last}: {guide}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
