@@ -5,7 +5,7 @@
 //! its pending entries, or if the former data directory has writes that the current one lacks.
 //! A second poll must confirm the change.
 //! With an alarm, the change stays until the user accepts it, the old cluster is back,
-//! or etcdtop has restored the member.
+//! or etcdtop has restored a member of it on this host.
 //! Endpoints that may be a tunnel raise no alarm: their change is reported once, and accepted.
 //!
 //! Example: the memory has revision 900, and two polls show a leader at revision 5. That is a change.
@@ -27,7 +27,7 @@ use crate::model::installation::InstallationKind;
 use crate::model::metrics::totals::ClusterTotals;
 use crate::model::text::hex;
 use crate::model::{ClusterId, ClusterView, Endpoint, Revision};
-use crate::os::{mounts, stored};
+use crate::os::{Directory, PathRule, mounts, stored};
 
 /// The path is relative to the state directory of etcdtop.
 const DIRECTORY: &str = "clusters";
@@ -48,6 +48,8 @@ pub(crate) struct Memory {
     /// etcdtop has restored the member of this host, so a new cluster with at least this revision is
     /// intended.
     pub(crate) restored_revision: Option<Revision>,
+    /// The id of that new cluster. Without it, each id counts.
+    pub(crate) restored_id: Option<ClusterId>,
     /// The directory `member` with which the etcd of this host last ran.
     /// After a change, it is kept only if that data was not in place any more.
     data: Option<DirectoryStamp>,
@@ -75,10 +77,16 @@ impl Memory {
             changed_into,
             changed_data: None,
             restored_revision: None,
+            restored_id: None,
             data: None,
             data_dir: None,
             installation: InstallationKind::Unknown,
         })
+    }
+
+    pub(crate) fn has_seen(&self, cluster: ClusterId) -> bool {
+        self.record.cluster_id == cluster
+            || self.changed_into.as_ref().is_some_and(|r| r.cluster_id == cluster)
     }
 
     /// Takes the values of a poll that shows no change. The revision never goes back.
@@ -199,6 +207,7 @@ impl MemoryFile {
             changed_into: None,
             changed_data: None,
             restored_revision: None,
+            restored_id: None,
             data,
             data_dir,
             installation: now.installation,
@@ -294,6 +303,7 @@ fn has_other_history(before: &Memory, now: &Memory) -> bool {
 
 fn is_restored(memory: &Memory, now: &ClusterRecord) -> bool {
     memory.record.cluster_id != now.cluster_id
+        && memory.restored_id.is_none_or(|id| id == now.cluster_id)
         && memory.restored_revision.is_some_and(|min| now.revision >= min)
 }
 
@@ -352,12 +362,29 @@ pub fn state_of_this_host() -> RememberedState {
     }
 }
 
-/// Notes that etcdtop has restored the member of this host.
-pub fn expect_restored_cluster(revision: Revision) {
-    if let Some(file) = file_of_this_host()
-        && let Some(memory) = Memory::read(&file)
-    {
-        stored::write_or_log(&file, &Memory { restored_revision: Some(revision), ..memory });
+/// Returns what an earlier run has seen with the same context or endpoints.
+pub(crate) fn memory_of_selected_cluster(settings: &Settings) -> Option<Memory> {
+    Memory::read(&MemoryFile::new(settings)?.path)
+}
+
+/// Notes the result of a restore in the memory of this host, and in each memory of the replaced cluster.
+pub(crate) fn expect_restored_cluster(
+    id: ClusterId,
+    revision: Revision,
+    is_replaced: impl Fn(&Memory) -> bool,
+) {
+    let Some(state) = state_directory() else { return };
+    let Ok(directory) = Directory::with_rule(&state.join(DIRECTORY), PathRule::Own) else { return };
+    for file in directory.entries().unwrap_or_default() {
+        if file.extension().is_some_and(|extension| extension == "json")
+            && let Some(memory) = Memory::read(&file)
+            && (file.ends_with(THIS_HOST) || is_replaced(&memory))
+        {
+            stored::write_or_log(
+                &file,
+                &Memory { restored_id: Some(id), restored_revision: Some(revision), ..memory },
+            );
+        }
     }
 }
 

@@ -48,7 +48,7 @@ pub struct PeerCheckOptions {
     client: ConnectionOptions,
     known_members: Vec<MemberRecord>,
     snapshot_directory: Option<PathBuf>,
-    context: Option<String>,
+    pub(crate) context: Option<String>,
     pub(crate) has_short_names: bool,
 }
 

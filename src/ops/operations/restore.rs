@@ -17,6 +17,7 @@ mod plan;
 mod pod_checks;
 mod preparation;
 mod repair_check;
+mod replaced_cluster;
 mod report;
 mod request;
 mod rollback;

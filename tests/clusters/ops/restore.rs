@@ -1,5 +1,6 @@
 //! `etcdtop snapshot restore`, with real etcdutl and etcd. The tests play the kubelet.
 
+mod contexts;
 mod guides;
 mod interrupted;
 mod manifests;

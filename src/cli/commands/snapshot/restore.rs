@@ -25,7 +25,7 @@ use crate::ops::operations::restore::{GuidedRequest, MemberRestore, PastedFlags,
 use crate::os::require_linux;
 use crate::poll::peer_check::PeerCheckOptions;
 use method::RestoreMethod;
-use steps::{RestoreRunArgs, check_and_restore};
+use steps::{RestoreRunArgs, avoid_other_cluster, check_and_restore};
 
 #[derive(Args, Clone, Debug)]
 pub struct MemberRestoreArgs {
@@ -129,7 +129,7 @@ pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestore
         );
         print_row(Tone::Note, "note", text);
     }
-    let restore = MemberRestore::new(RestoreRequest {
+    let mut restore = MemberRestore::new(RestoreRequest {
         file: args.file.clone(),
         is_raw: args.raw || args.skip_hash_check == Some(true),
         pasted: PastedFlags {
@@ -152,6 +152,9 @@ pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestore
         connection: all.as_ref().map(|all| all.connection_flags(&all.endpoints.value)).unwrap_or_default(),
         peer_check: PeerCheckOptions::new(all.as_ref().unwrap_or(settings)),
     })?;
+    if let Some(all) = &all {
+        avoid_other_cluster(all, &mut restore);
+    }
     run_async(check_and_restore(settings, &args.run, restore))
 }
 

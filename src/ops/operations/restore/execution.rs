@@ -133,9 +133,12 @@ impl<'a> RestoreRun<'a> {
                     }
                     survivor.create_link(&self.directory)?;
                 }
-                self.directory.replace_data(self.restore.wal_dir.as_deref())?;
-                expect_restored_cluster(self.restore.revision());
-                Ok(())
+                // This comes first, because only the old WAL names the cluster that is replaced.
+                let wal = self.restore.old_wal_ids().map(|(cluster, _)| cluster);
+                expect_restored_cluster(self.restore.cluster_id(), self.restore.revision(), |memory| {
+                    self.restore.replaces(memory, wal)
+                });
+                Ok(self.directory.replace_data(self.restore.wal_dir.as_deref())?)
             }
             RestoreAction::StartEtcd => {
                 request.pods.start(&[ETCD])?;

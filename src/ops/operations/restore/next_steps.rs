@@ -41,6 +41,7 @@ impl MemberRestore {
         };
         let next = start.then(self.check_result()).then(self.clear_alarms()).then(self.restart_kubernetes());
         next.then(self.add_others(left_out))
+            .then(accept_elsewhere())
             .then(self.restart_watchers())
             .with_flags(&self.connection_after())
     }
@@ -219,6 +220,12 @@ impl MemberRestore {
         }
         given.clone()
     }
+}
+
+/// This step has no command: each host and each job needs its own flags.
+fn accept_elsewhere() -> NextStep {
+    Change::new("run etcdtop diagnose --accept-change there, with their own flags")
+        .only_if("if other hosts, users or jobs report the new cluster id")
 }
 
 /// Returns whether `path` is below a directory that is closed to other users, such as `/root`.

@@ -7,7 +7,9 @@ use color_eyre::Result;
 
 use crate::advice::installation::Procedure;
 use crate::cli::commands::snapshot::restore::method::{self, RestoreMethod};
-use crate::cli::commands::snapshot::restore::steps::{RestoreRunArgs, check_and_restore};
+use crate::cli::commands::snapshot::restore::steps::{
+    RestoreRunArgs, avoid_other_cluster, check_and_restore,
+};
 use crate::cli::connect::print_warnings;
 use crate::cli::exit::Exit;
 use crate::cli::runtime::run_async;
@@ -69,7 +71,7 @@ pub(super) fn run(settings: &Settings, args: &QuorumArgs) -> Result<Exit> {
     let wal = args.run.wal_dir.clone().or_else(|| own_setup?.path("wal-dir")).unwrap_or_else(|| data.wal());
     let survivor = Survivor::read(&data, &wal, own_setup, name).map_err(PlanError::from)?;
     let name = survivor.member.name.raw().to_owned();
-    let restore = MemberRestore::new(RestoreRequest {
+    let mut restore = MemberRestore::new(RestoreRequest {
         file: survivor.file.clone(),
         is_raw: true,
         pasted: PastedFlags::default(),
@@ -88,5 +90,6 @@ pub(super) fn run(settings: &Settings, args: &QuorumArgs) -> Result<Exit> {
         connection: settings.connection_flags(&settings.endpoints.value),
         peer_check: PeerCheckOptions::new(settings),
     })?;
+    avoid_other_cluster(settings, &mut restore);
     run_async(check_and_restore(settings, &args.run, restore))
 }

@@ -58,6 +58,19 @@ impl RestoreRunArgs {
     }
 }
 
+/// `settings` are those that select a cluster.
+pub fn avoid_other_cluster(settings: &Settings, restore: &mut MemberRestore) {
+    if let Some(other) = restore.avoid_other_cluster(settings) {
+        let text = format!(
+            "{} last led to another cluster ({other}), so the printed commands use --endpoints with the \
+             client URL of {}. Add the certificates or the user that it needs, or use its --context instead",
+            settings.selector(),
+            restore.name
+        );
+        print_row(Tone::Note, "note", text);
+    }
+}
+
 pub async fn check_and_restore(
     settings: &Settings,
     args: &RestoreRunArgs,
