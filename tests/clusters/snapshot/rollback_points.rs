@@ -98,3 +98,23 @@ async fn restored_file_and_last_snapshot_before_a_restore_or_a_new_quorum_stay()
     host.expect(&format!("{ETCDTOP} recover quorum {flags}"), 0, "4.db");
     assert_eq!(operations(&host), [Some(RiskyOperation::Recovery), restore, restore]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_keeps_the_last_snapshot_of_its_own_context() {
+    let mut host = SavingHost::new().await;
+    host.expect(
+        r#"mkdir b; printf '[contexts.pay]\nendpoints = ["%s"]\n' $URL >>etcdtop/config.toml"#,
+        0,
+        "",
+    );
+    for (name, context) in [("1", "prod"), ("2", "prod"), ("3", "pay")] {
+        host.put(&[name]);
+        host.expect(&format!("etcdtop --context={context} snapshot save b/{name}.db"), 0, "");
+    }
+    host.cluster.shut_down(0).await;
+    let data = host.cluster.directory().join("m1");
+    let flags = format!("--data-dir={} --manifest-dir=manifests --confirm=m1", data.display());
+    host.expect(&format!("{ETCDTOP} snapshot restore b/1.db {flags}"), 0, "1.db");
+    let restore = Some(RiskyOperation::Restore);
+    assert_eq!(operations(&host), [None, restore, restore]);
+}

@@ -24,8 +24,10 @@ impl MemberRestore {
         let mut files = vec![self.file.clone()];
         let of_wal = read_wal_ids(&self.wal()).map(|(cluster, _)| cluster);
         let of_file = self.metadata.as_ref().and_then(|metadata| metadata.cluster_id);
+        let context = self.request.peer_check.context.as_deref();
         for cluster in of_wal.into_iter().chain(of_file).dedup() {
-            let candidates = find_restore_candidates(Some(journals), snapshot_directory, cluster, None, None);
+            let candidates =
+                find_restore_candidates(Some(journals), snapshot_directory, cluster, context, None);
             files.extend(candidates.into_iter().filter(|copy| !copy.is_held).map(|copy| copy.path));
         }
         let mut marked = Vec::new();
