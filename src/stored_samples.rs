@@ -22,7 +22,7 @@ use crate::ops::lock::announcement::AnnouncedState;
 use crate::ops::lock::value::LockValue;
 use crate::os::{files, stored};
 use crate::poll::known_members::KnownMembers;
-use crate::poll::memory::{Memory, file_name};
+use crate::poll::memory::{Memory, find_file};
 use crate::snapshot::{DataLoss, Hold, SnapshotMetadata, list};
 
 const PROD: ClusterId = ClusterId(0xcdf8_1819_4e3a_8c32);
@@ -90,7 +90,7 @@ fn check_config_and_selected_clusters(root: &Path) {
     assert_eq!(pay.snapshot_dir.unwrap().value, Path::new("/var/backups/etcd"));
 
     // With another name, an upgrade would forget the cluster.
-    let memory = |settings| read_whole::<Memory>(&root.join("state/clusters").join(file_name(&settings)));
+    let memory = |settings| read_whole::<Memory>(&find_file(&root.join("state/clusters"), &settings));
     let prod = memory(settings(root, Some("prod"), Flags::new()));
     assert_eq!((prod.record.cluster_id, prod.record.revision), (PROD, Revision(36)));
     assert_eq!(prod.changed_into.unwrap().revision, Revision(1));

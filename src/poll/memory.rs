@@ -179,7 +179,7 @@ impl MemoryFile {
             let raises_alarm = rustix::process::geteuid().is_root() || stored_setups(&host).next().is_some();
             return Some(Self { path, raises_alarm, typed_endpoints: Vec::new(), host: Some(host) });
         }
-        let path = directory.join(file_name(settings));
+        let path = find_file(&directory, settings);
         if let Some(pods) = &settings.pods {
             // A tunnel to an API server leads to another cluster tomorrow.
             let is_tunnel = Endpoint::parse(&pods.context.server).is_ok_and(|server| server.is_loopback());
@@ -279,20 +279,69 @@ impl MemoryFile {
     }
 }
 
-/// Returns the name of the memory for a cluster that the user has selected.
-pub(crate) fn file_name(settings: &Settings) -> String {
-    let key = match settings.pods.as_ref().map(|pods| &pods.context) {
+/// Returns the memory for a cluster that the user has selected.
+pub(crate) fn find_file(directory: &Path, settings: &Settings) -> PathBuf {
+    if let Some(pods) = &settings.pods {
         // The pods of a cluster come and go, and a proxy such as Teleport has one URL for many clusters.
-        Some(context) => format!(
-            "{} {} {}",
+        let kubeconfig = pods.context.kubeconfig.as_deref().unwrap_or_default();
+        return directory.join(file_name(&format!(
+            "{} {} {kubeconfig}",
             settings.selector(),
-            context.name,
-            context.kubeconfig.as_deref().unwrap_or_default()
-        ),
-        None => format!("{} {}", settings.selector(), settings.endpoints.value.iter().join(",")),
-    };
+            pods.context.name
+        )));
+    }
+    let endpoints = &settings.endpoints.value;
+    // Release 0.2.0 has used the endpoints as they were typed.
+    let old = directory.join(file_name(&format!("{} {}", settings.selector(), endpoints.iter().join(","))));
+    if endpoints.is_empty() {
+        return old;
+    }
+    let addresses = endpoints.iter().map(normal_address).sorted().dedup().join(",");
+    let file =
+        directory.join(file_name(&format!("{} {addresses}", settings.context_name().unwrap_or_default())));
+    if mounts::exists(&old)
+        && let Err(e) = migrate(directory, &old, &file)
+    {
+        tracing::warn!("{} cannot be renamed: {e}", old.display());
+        return if mounts::exists(&old) { old } else { file };
+    }
+    file
+}
+
+fn file_name(key: &str) -> String {
     let digest = ring::digest::digest(&ring::digest::SHA256, key.as_bytes());
     format!("{}.json", hex(&digest.as_ref()[..8]))
+}
+
+/// Returns the same text for each spelling of an endpoint.
+fn normal_address(endpoint: &Endpoint) -> String {
+    let host = if endpoint.host() == "localhost" { "127.0.0.1" } else { endpoint.host() };
+    format!("{host}/{}", endpoint.tcp_port().unwrap_or_default())
+}
+
+/// Another spelling may have made `new` since. Then the memory stays that can show a loss of data.
+fn migrate(directory: &Path, old: &Path, new: &Path) -> io::Result<()> {
+    let directory = Directory::with_rule(directory, PathRule::Own)?;
+    let mut keeps_new = false;
+    if directory.contains(new) {
+        // A file that cannot be read is never replaced or removed.
+        let (Some(old), Some(new)) = (stored::read::<Memory>(old), stored::read::<Memory>(new)) else {
+            return Ok(());
+        };
+        let continues_old = old.changed_into.is_none()
+            && new.record.cluster_id == old.record.cluster_id
+            && new.record.revision >= old.record.revision;
+        keeps_new = continues_old || new.changed_into.is_some();
+    }
+    for extension in ["totals", "json"] {
+        let (old, new) = (old.with_extension(extension), new.with_extension(extension));
+        let result = if keeps_new { directory.remove(&old) } else { directory.rename(&old, &new) };
+        match result {
+            Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 /// After a change of `--data-dir`, new writes can hide the loss of the old ones. The old directory shows it.

@@ -130,3 +130,48 @@ async fn copy_to_a_remote_keeps_unreadable_metadata() {
     host.expect("echo later | cmp - c/.s.db.json.unreadable-*", 0, "");
     assert_eq!(host.metadata("c/s.db").revision.0, 3);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wipe_is_an_alarm_with_each_spelling_of_the_endpoints() {
+    let mut host = SavingHost::new().await;
+    let (address, name) = ("127.0.0.1:${URL##*:}", "localhost:${URL##*:}");
+    let severity = |host: &SavingHost, list: &str| {
+        severity_of_change(&diagnose(host, &format!("etcdtop --endpoints={list}")).0).map(String::from)
+    };
+    host.put(&["a", "b"]);
+    assert_eq!(severity(&host, &format!("$URL,{name}")), None);
+    host.wipe().await;
+    for list in [&format!("{name},$URL"), address, "$URL/", name] {
+        assert_eq!(severity(&host, list).as_deref(), Some("critical"), "{list}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn memory_with_the_name_of_release_0_2_0_shows_a_wipe() {
+    let mut host = SavingHost::new().await;
+    let [typed, other] = ["etcdtop --endpoints=$URL", "etcdtop --endpoints=${URL#http://}"];
+    host.put(&["a", "b"]);
+    diagnose(&host, typed);
+    let names = host.names("etcdtop/clusters");
+    assert_eq!(names.len(), 2, "{names:?}");
+    let old_name = r#"$(printf %s "$URL $URL" | sha256sum | cut -c-16)"#;
+    host.expect(
+        &format!("mkdir old; for e in json totals; do mv etcdtop/clusters/*.$e old/{old_name}.$e; done"),
+        0,
+        "",
+    );
+    host.expect(&format!("cp -p old/* etcdtop/clusters; {typed} health >out"), 0, "");
+    assert_eq!(host.names("etcdtop/clusters"), names);
+
+    host.wipe().await;
+    for is_other_first in [false, true] {
+        host.expect("rm etcdtop/clusters/*; cp -p old/* etcdtop/clusters", 0, "");
+        if is_other_first {
+            diagnose(&host, other);
+        }
+        for etcdtop in [typed, other] {
+            assert_eq!(severity_of_change(&diagnose(&host, etcdtop).0), Some("critical"), "{etcdtop}");
+        }
+        assert_eq!(host.names("etcdtop/clusters"), names);
+    }
+}
