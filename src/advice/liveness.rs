@@ -8,7 +8,7 @@ use crate::model::cluster::stall_forecast::StallForecast;
 use crate::model::host::liveness::LivenessProbe;
 use crate::model::installation::InstallationKind;
 use crate::model::units::short_duration;
-use crate::model::{ClusterEvidence, Endpoint, MemberView, Sentence, sentence};
+use crate::model::{Bytes, ClusterEvidence, Endpoint, MemberView, Sentence, sentence};
 
 pub const IGNORE_PROBE_FLAG: &str = "--ignore-liveness-probe";
 
@@ -21,6 +21,11 @@ impl ClusterEvidence {
         }
         let limit = short_duration(limit);
         Some(sentence!("{} would stall for {forecast}, and its liveness probe kills it after {limit}", m))
+    }
+
+    /// Like [`Self::find_fatal_stall`], if a compaction comes first. It may free the whole db.
+    pub(crate) fn is_stall_fatal_after_compaction(&self, m: &MemberView, forecast: StallForecast) -> bool {
+        self.find_fatal_stall(m, forecast.update(Some(Bytes(0)), &[])).is_some()
     }
 
     fn max_stall(&self, m: &MemberView) -> Option<Duration> {
@@ -48,12 +53,23 @@ pub fn raise_probe() -> NextStep {
     Change::new("raise failureThreshold of the livenessProbe on each member in turn, or it kills etcd during the defragmentation").measured()
 }
 
-/// `arguments` are those of etcdtop without the flag, if they are known.
+/// Returns the steps after the probe has refused or stopped a plan.
+pub fn advise_on_probe() -> NextStep {
+    Change::new(
+        "raise failureThreshold of the livenessProbe on each member in turn, and run the same command again",
+    )
+    .measured()
+    .then(ignore_probe(None))
+}
+
+/// `arguments` are those of etcdtop without the flag. `None` stands for the command that the user has run.
 pub fn ignore_probe(arguments: Option<&str>) -> NextStep {
     let step = match arguments {
         Some(arguments) => Change::new("accept that etcd may be killed")
             .by_etcdtop(format!("{arguments} {IGNORE_PROBE_FLAG}")),
-        None => Change::new(format!("accept that etcd may be killed, and add {IGNORE_PROBE_FLAG}")),
+        None => Change::new(format!(
+            "accept that etcd may be killed, and run the same command with {IGNORE_PROBE_FLAG}"
+        )),
     };
     step.only_if("if you cannot change the probe")
 }

@@ -90,6 +90,10 @@ impl<C: ClusterApi> Engine<'_, C> {
         let (end, unavailable) = match result {
             Ok(ended) => ended,
             Err(WaitError::NotMet(reason)) => (self.skip(&reason).await, Duration::ZERO),
+            Err(WaitError::FatalStall(reason)) => {
+                rolling.has_fatal_stall = true;
+                (self.skip(&reason).await, Duration::ZERO)
+            }
             Err(WaitError::Skipped(end)) => (self.end_step(end, StepStats::default()).await, Duration::ZERO),
             Err(WaitError::TooLate(reason)) => {
                 self.skip(&reason).await;
@@ -247,9 +251,12 @@ impl<C: ClusterApi> Engine<'_, C> {
         let stopped = match settled {
             Ok(_) | Err(WaitError::Skipped(_)) => return Ok((end, unavailable)),
             Err(WaitError::Stopped(reason)) => self.stopped(reason, "after"),
-            Err(WaitError::NotMet(reason) | WaitError::TooLate(reason) | WaitError::TooLong(reason)) => {
-                OperationOutcome::CheckFailed(sentence!("after {}: {}", &self.step().title, reason))
-            }
+            Err(
+                WaitError::NotMet(reason)
+                | WaitError::FatalStall(reason)
+                | WaitError::TooLate(reason)
+                | WaitError::TooLong(reason),
+            ) => OperationOutcome::CheckFailed(sentence!("after {}: {}", &self.step().title, reason)),
             Err(WaitError::Ended(end)) => end,
         };
         Err(WaitError::Ended(stopped))

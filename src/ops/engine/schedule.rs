@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::api::{ClusterApi, PollScope};
 use super::state::{Engine, WaitError};
-use crate::advice::liveness::{ignore_probe, raise_probe};
+use crate::advice::liveness::advise_on_probe;
 use crate::model::cluster::stall_forecast::StallForecast;
 use crate::model::units::{age, short_duration};
 use crate::model::{Bytes, ClusterEvidence, ClusterView, MemberId, MemberView, Sentence, sentence};
@@ -34,6 +34,8 @@ pub(super) struct RollingState {
     pub(super) has_started: bool,
     /// Whether no further step that blocks clients may start. NOSPACE is still disarmed.
     is_finished: bool,
+    /// Whether the liveness probe has stopped a member. Then only that advice finishes the job.
+    pub(super) has_fatal_stall: bool,
     pub(super) worst: Option<OperationOutcome>,
 }
 
@@ -56,6 +58,7 @@ impl RollingState {
         if !missed.action.is_rolling() {
             return Some(match self.worst.take() {
                 Some(worst @ OperationOutcome::Failed(_)) => worst,
+                Some(worst) if self.has_fatal_stall => worst,
                 _ => end,
             });
         }
@@ -172,7 +175,7 @@ impl<C: ClusterApi> Engine<'_, C> {
     }
 
     /// Fails if the liveness probe would kill the member of the current step.
-    /// The members before it may have taken longer than the plan expected.
+    /// Only now the size after a compaction is known, and the time that the members before it have taken.
     pub(super) fn check_liveness_probe(&self, evidence: &ClusterEvidence) -> Result<(), WaitError> {
         if self.plan.options.ignores_liveness_probe {
             return Ok(());
@@ -181,8 +184,7 @@ impl<C: ClusterApi> Engine<'_, C> {
             && let Some(forecast) = self.forecast(m.in_use())
             && let Some(problem) = evidence.find_fatal_stall(m, forecast)
         {
-            let next = raise_probe().then(ignore_probe(None));
-            return Err(WaitError::NotMet(Refusal::new(problem, next).line()));
+            return Err(WaitError::FatalStall(Refusal::new(problem, advise_on_probe()).line()));
         }
         Ok(())
     }

@@ -61,6 +61,8 @@ pub struct Engine<'a, C> {
 pub(super) enum WaitError {
     /// A condition failed, or was not met in time.
     NotMet(Sentence),
+    /// The liveness probe would kill the member of this step.
+    FatalStall(Sentence),
     /// Neither this step nor any other that blocks clients may start any more.
     TooLate(Sentence),
     /// This step would end after the window. A shorter one may still start.

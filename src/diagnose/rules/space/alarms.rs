@@ -152,12 +152,19 @@ fn no_space(input: &Evidence<'_>, found: &mut FindingCollector) {
     };
     let recovers = next.steps().iter().any(|step| step.action() == Some(&Action::Recover));
     let fatal_stall = if recovers { find_fatal_stall(input) } else { None };
-    if fatal_stall.is_some() {
-        next = raise_probe().then(next).then(ignore_probe(Some("recover nospace")));
+    if let Some(FatalStall { is_certain, .. }) = fatal_stall {
+        // A change of the probe restarts each member, so it waits until the compaction has not helped.
+        next = if is_certain {
+            raise_probe().then(next)
+        } else {
+            let raise = Change::new("raise its failureThreshold on each member in turn, and run it again");
+            next.then(raise.only_if("if the recovery stops because of the liveness probe"))
+        };
+        next = next.then(ignore_probe(Some("recover nospace")));
     }
     let line = sentence!("NOSPACE raised by {}: {}", &raisers, effect);
     let finding = found.add(Severity::Critical, None, line, next);
-    if let Some(problem) = fatal_stall {
+    if let Some(FatalStall { problem, .. }) = fatal_stall {
         finding.add_evidence(problem);
     }
     finding.cause = Some(Cause::QuotaFull);
@@ -169,12 +176,29 @@ fn no_space(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
 }
 
-/// Returns why the liveness probe would block a recovery.
-fn find_fatal_stall(input: &Evidence<'_>) -> Option<Sentence> {
+/// Why the liveness probe may stop a recovery.
+struct FatalStall {
+    problem: Sentence,
+    /// No compaction can prevent it.
+    is_certain: bool,
+}
+
+fn find_fatal_stall(input: &Evidence<'_>) -> Option<FatalStall> {
+    let view = input.view;
     let history = &input.history.defragmentations;
-    let past = [history.list(input.view), history.journal.clone()].concat();
-    let mut voters = input.view.voters().filter(|m| m.state.is_responding());
-    voters.find_map(|m| input.view.find_fatal_stall(m, StallForecast::new(m, &past, None)))
+    let past = [history.list(view), history.journal.clone()].concat();
+    let is_compacted = view.revision.is_some() && view.compact_revision >= view.revision;
+    let mut found = None;
+    for m in view.voters().filter(|m| m.state.is_responding()) {
+        let forecast = StallForecast::new(m, &past, None);
+        let Some(problem) = view.find_fatal_stall(m, forecast) else { continue };
+        if is_compacted || view.is_stall_fatal_after_compaction(m, forecast) {
+            return Some(FatalStall { problem, is_certain: true });
+        }
+        let problem = sentence!("unless the compaction frees enough, {}", problem);
+        found.get_or_insert(FatalStall { problem, is_certain: false });
+    }
+    found
 }
 
 fn advise_on_full_db(input: &Evidence<'_>, db: &QuotaUse<'_>) -> NoSpaceAdvice {

@@ -1,57 +1,53 @@
 //! Blocks a plan during which the kubelet would kill a member. No I/O.
 
-use crate::advice::liveness::{ignore_probe, raise_probe};
-use crate::model::{ClusterEvidence, Sentence};
+use crate::advice::liveness::advise_on_probe;
+use crate::model::cluster::stall_forecast::StallForecast;
+use crate::model::{ClusterEvidence, MemberView, Sentence, sentence};
+use crate::ops::plan::Plan;
 use crate::ops::plan::builder::PlanBuilder;
-use crate::ops::plan::{Plan, PlanRequest};
 
 impl Plan {
     /// Returns the problem of the first member whose stall outlasts its liveness probe.
     pub(crate) fn find_fatal_stall(&self, evidence: &ClusterEvidence) -> Option<Sentence> {
-        self.steps.iter().find_map(|step| {
-            let m = evidence.member(step.action.defragmented_member()?)?;
-            evidence.find_fatal_stall(m, step.forecast?)
-        })
+        self.stalls(evidence).find_map(|(m, forecast)| evidence.find_fatal_stall(m, forecast))
+    }
+
+    fn stalls<'a>(
+        &self,
+        evidence: &'a ClusterEvidence,
+    ) -> impl Iterator<Item = (&'a MemberView, StallForecast)> {
+        self.steps
+            .iter()
+            .filter_map(|step| Some((evidence.member(step.action.defragmented_member()?)?, step.forecast?)))
     }
 }
 
 impl PlanBuilder<'_> {
     pub(super) fn liveness_check(&mut self) {
-        let Some(problem) = self.plan.find_fatal_stall(&self.input.view) else { return };
+        let view = &self.input.view;
+        let Some(problem) = self.plan.find_fatal_stall(view) else { return };
         if self.plan.options.ignores_liveness_probe {
             return self.warn(problem);
         }
-        let arguments = recovery_arguments(&self.plan.request);
-        self.block(problem, raise_probe().then(ignore_probe(arguments.as_deref())));
+        if self.compacts()
+            && !self.plan.stalls(view).any(|(m, stall)| view.is_stall_fatal_after_compaction(m, stall))
+        {
+            let line = sentence!("unless the compaction frees enough, {}", problem);
+            return self.warn(line.with_detail(". ", "etcdtop checks that again before each member"));
+        }
+        self.block(problem, advise_on_probe());
     }
-}
-
-/// Returns the command that makes the same request, if it is a recovery.
-fn recovery_arguments(request: &PlanRequest) -> Option<String> {
-    let PlanRequest::RecoverNoSpace { directory, keep, move_leader } = request else { return None };
-    let mut words = vec!["recover nospace".to_owned()];
-    if *keep > 0 {
-        words.push(format!("--keep {keep}"));
-    }
-    if directory.is_none() {
-        words.push("--no-snapshot".into());
-    }
-    if let Some(is_moved) = move_leader {
-        words.push(format!("--move-leader={is_moved}"));
-    }
-    Some(words.join(" "))
 }
 
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
-    use super::*;
     use crate::model::Bytes;
     use crate::model::host::liveness::LivenessProbe;
     use crate::model::host::pods::{EtcdPod, PodCluster};
     use crate::model::installation::InstallationKind::{Kubeadm, Unknown};
-    use crate::ops::plan::DefragOptions;
+    use crate::ops::plan::{DefragOptions, PlanRequest};
     use crate::testing::{defrag_plan, healthy};
 
     /// Without a measurement, the lower end of the forecast is 1 s for 200 MiB.

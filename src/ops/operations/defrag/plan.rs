@@ -190,15 +190,18 @@ impl<'a> PlanBuilder<'a> {
         // compactions.
         let is_disk_short =
             view.members.iter().any(|m| view.disk_shortage(m).is_some() || self.can_snapshot_fill_disk(m));
+        let may_outlast_probe =
+            view.voters().any(|m| view.find_fatal_stall(m, self.forecast_for(m)).is_some());
         let first = (revision - 2).max(compacted + 1);
-        if is_disk_short && first < revision {
+        if (is_disk_short || may_outlast_probe) && first < revision {
             for earlier in first..revision {
                 self.compact_step(Revision(earlier));
             }
-            self.add_consequence(
+            let check = if is_disk_short { "disk space" } else { "liveness probe" };
+            self.add_consequence(format!(
                 "The compaction is split, so that etcd updates dbSizeInUse after its first step. The \
-                 check of the disk space needs that value.",
-            );
+                 check of the {check} needs that value."
+            ));
         }
         self.compact_step(Revision(revision));
     }
@@ -398,16 +401,18 @@ impl<'a> PlanBuilder<'a> {
         }
     }
 
-    pub fn defragment_steps(&mut self, targets: &[&'a MemberView]) {
+    fn forecast_for(&self, m: &MemberView) -> StallForecast {
         let history = &self.input.defragmentations;
         // After a restart of etcd, only the journal may know the last defragmentation.
         let past = [history.list(&self.input.view), history.journal.clone()].concat();
+        let forecast = StallForecast::new(m, &past, find_slow_sync(self.input, m));
+        self.input.defrag_delay.map_or(forecast, |delay| forecast.with_delay(delay))
+    }
+
+    pub fn defragment_steps(&mut self, targets: &[&'a MemberView]) {
         for m in targets {
             let Some(id) = m.id else { continue };
-            let mut forecast = StallForecast::new(m, &past, find_slow_sync(self.input, m));
-            if let Some(delay) = self.input.defrag_delay {
-                forecast = forecast.with_delay(delay);
-            }
+            let forecast = self.forecast_for(m);
             let title = sentence!("defragment {}", *m);
             let etcdctl = etcdctl_for_member(&self.input.view, id, "defrag");
             self.plan.steps.push(Step {

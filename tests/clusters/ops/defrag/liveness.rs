@@ -1,11 +1,11 @@
-//! A measured stall is longer than the liveness probe in the manifest of a kubeadm host.
+//! A stall is longer than the liveness probe in the manifest of a kubeadm host.
 
 use std::time::Duration;
 
 use etcdtop::sandbox::SandboxOptions;
 use serde_json::json;
 
-use crate::common::run::RunOutput;
+use crate::common::run::{RunOutput, json};
 use crate::support::cluster::TestCluster;
 use crate::support::host::{HostCommand, TestHost};
 use crate::support::operate::fill;
@@ -75,8 +75,37 @@ async fn stall_beyond_the_probe_needs_the_flag_that_the_steps_name() {
     write_manifest(&host, &cluster, 2);
     fill(&cluster, 1, 100, 100);
     let advised = command_with_flag(&run(&host, 2, &format!("{etcdtop} diagnose --for 0s")));
-    assert_eq!(command_with_flag(&run(&host, 3, &format!("{etcdtop} recover nospace --yes"))), advised);
+    assert!(run(&host, 3, &format!("{etcdtop} recover nospace --yes")).all().contains(FLAG));
     assert!(cluster.try_etcdctl(&["put", "a", "b"]).is_err());
     run(&host, 0, &format!("{advised} --yes"));
+    cluster.etcdctl(&["put", "a", "b"]);
+}
+
+/// Without a measurement, more than 200 MiB in use outlast a probe of 1 s.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: root"]
+async fn only_the_size_after_the_compaction_stops_a_recovery() {
+    let extra_args = vec!["--quota-backend-bytes=290000000".into(), "--unsafe-no-fsync".into()];
+    let cluster =
+        TestCluster::start(SandboxOptions { members: 1, extra_args, ..SandboxOptions::default() }).await;
+    let host = TestHost::new();
+    let etcdtop = format!("etcdtop --endpoints={}", cluster.endpoints_text());
+    let recover = format!("{etcdtop} recover nospace --no-snapshot --yes");
+    write_manifest(&host, &cluster, 1);
+
+    fill(&cluster, 1, 400, 1024);
+    let report = json(&run(&host, 2, &format!("{etcdtop} diagnose --for 0s -o json")));
+    let alarm = report["findings"].as_array().unwrap().iter().find(|f| f["name"] == "alarm_nospace").unwrap();
+    let first = alarm["steps"][0]["command"].as_str();
+    assert!(first.is_some_and(|command| command.ends_with("recover nospace")), "{alarm:#}");
+    assert!(alarm["steps"].to_string().contains(FLAG), "{alarm:#}");
+    run(&host, 0, &recover);
+    cluster.etcdctl(&["put", "a", "b"]);
+
+    fill(&cluster, 225, 2, 1024);
+    let stopped = run(&host, 1, &recover).all();
+    assert!(stopped.rsplit_once("failed").unwrap().1.contains(FLAG), "{stopped}");
+    assert!(cluster.try_etcdctl(&["put", "a", "b"]).is_err());
+    run(&host, 0, &format!("{recover} {FLAG}"));
     cluster.etcdctl(&["put", "a", "b"]);
 }
