@@ -224,8 +224,7 @@ impl MemberRestore {
 
 /// This step has no command: each host and each job needs its own flags.
 fn accept_elsewhere() -> NextStep {
-    Change::new("run etcdtop diagnose --accept-change there, with their own flags")
-        .only_if("if other hosts, users or jobs report the new cluster id")
+    Change::new("run etcdtop diagnose --accept-change").only_if("for other hosts and jobs")
 }
 
 /// Returns whether `path` is below a directory that is closed to other users, such as `/root`.
