@@ -6,6 +6,7 @@ use etcdtop::sandbox::SandboxOptions;
 use serde_json::json;
 
 use crate::common::run::{RunOutput, json};
+use crate::common::wait_for;
 use crate::support::cluster::TestCluster;
 use crate::support::host::{HostCommand, TestHost};
 use crate::support::operate::fill;
@@ -74,6 +75,8 @@ async fn stall_beyond_the_probe_needs_the_flag_that_the_steps_name() {
 
     write_manifest(&host, &cluster, 2);
     fill(&cluster, 1, 100, 100);
+    // etcd sees the size only after its next commit.
+    wait_for("NOSPACE", || cluster.try_etcdctl(&["put", "a", "b"]).err());
     let advised = command_with_flag(&run(&host, 2, &format!("{etcdtop} diagnose --for 0s")));
     assert!(run(&host, 3, &format!("{etcdtop} recover nospace --yes")).all().contains(FLAG));
     assert!(cluster.try_etcdctl(&["put", "a", "b"]).is_err());

@@ -372,7 +372,7 @@ async fn snapshot_with_the_last_acknowledged_write_does_not_replace_the_wal() {
 async fn interrupted_recovery_keeps_the_writes_and_leaves_no_copy() {
     let mut member = killed_member().await;
     let (host, command) = (&member.host, recover(&member.cluster));
-    host.install_etcd(NEWEST, &format!("echo $$ $2 >'{}'; kill -INT $PPID", host.path("private").display()));
+    host.install_etcd(NEWEST, &format!("echo $$ $2 >'{}'; kill -TERM $PPID", host.path("private").display()));
     host.confirm(&command, -1);
     let private = fs::read_to_string(host.path("private")).unwrap();
     let (pid, directory) = private.trim().split_once(" --data-dir=").unwrap();
