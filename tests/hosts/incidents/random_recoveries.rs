@@ -198,7 +198,9 @@ impl RecoverySite {
         if clusters > 1 && !found.iter().any(|(_, f)| f.line.starts_with("two clusters")) {
             return Err(format!("{clusters} clusters, and no host says so: {texts:#?}"));
         }
-        texts.iter().for_each(|text| println!("seed {}: found on {text}", self.seed));
+        for text in &texts {
+            println!("seed {}: found on {text}", self.seed);
+        }
         // A user starts what can be started before any step that loses writes, and then keeps the newest data.
         found.sort_by_key(|(_, f)| (!f.next.ends_with(START), kept_revision(&f.next).map(Reverse)));
         for (i, finding) in found {

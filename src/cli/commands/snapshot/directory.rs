@@ -63,17 +63,7 @@ struct SnapshotRow<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     decision: Option<String>,
     #[serde(skip)]
-    is_damaged: bool,
-    /// Also true without a readable hold file.
-    #[serde(skip)]
-    is_held: bool,
-    #[serde(skip)]
-    has_no_leader: bool,
-    #[serde(skip)]
-    has_failed_drill: bool,
-    /// Two contexts can have the same cluster id.
-    #[serde(skip)]
-    context: Option<String>,
+    saved: &'a SavedSnapshot,
 }
 
 impl<'a> SnapshotRow<'a> {
@@ -91,11 +81,7 @@ impl<'a> SnapshotRow<'a> {
             problem: saved.warning(),
             held: saved.hold.as_ref().map(|hold| hold.loss),
             decision: None,
-            is_damaged: saved.is_damaged,
-            is_held: saved.is_held(),
-            has_no_leader: saved.has_no_leader(),
-            has_failed_drill: saved.has_failed_drill(),
-            context: saved.context().map(str::to_owned),
+            saved,
         }
     }
 
@@ -107,22 +93,23 @@ impl<'a> SnapshotRow<'a> {
 
     fn cells(&self, now: Timestamp, names: &BTreeMap<ClusterId, String>) -> Vec<String> {
         let mut verified = match self.problem {
-            Some(problem) if self.is_damaged => format!("DAMAGED: {problem}"),
+            Some(problem) if self.saved.is_damaged => format!("DAMAGED: {problem}"),
             problem => or_dash(problem.or(self.verified)),
         };
-        if self.has_failed_drill && !self.is_damaged {
+        if self.saved.has_failed_drill() && !self.saved.is_damaged {
             verified.push_str(", DRILL NOT PASSED");
         }
-        if self.has_no_leader {
+        if self.saved.has_no_leader() {
             verified.push_str(", NO LEADER");
         }
-        if self.is_held {
+        if self.saved.is_held() {
             verified.push_str(", HELD");
         }
         let mut cells: Vec<_> = self.decision.iter().cloned().collect();
         cells.extend([
             or_dash(self.cluster_id.map(|id| {
-                self.context.as_ref().or_else(|| names.get(&id)).cloned().unwrap_or_else(|| id.to_string())
+                let name = self.saved.context().or(names.get(&id).map(String::as_str));
+                name.map_or_else(|| id.to_string(), str::to_owned)
             })),
             age(time_between(self.taken_at, now)),
             or_dash(self.revision.map(format_revision)),

@@ -41,7 +41,7 @@ async fn printed_commands_never_lead_to_the_cluster_of_another_context() {
         || SandboxOptions { members: 1, extra_args: fast_election_args(), ..SandboxOptions::default() };
     let (prod, stage) = TestCluster::start_two(options(), options()).await;
     let (prod_url, stage_url) = (prod.endpoints_text(), stage.endpoints_text());
-    let peer_url = stage.members()[0].peer_url.to_string();
+    let peer_url = stage.members()[0].peer_url.clone();
     let mut host = SavingHost { cluster: stage, directory: tempfile::tempdir().unwrap() };
     // Only the memory shows where the context stage leads: no member advertises this name.
     let config = format!(

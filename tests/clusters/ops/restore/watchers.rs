@@ -131,9 +131,9 @@ async fn first_host_decides_for_all_members_whether_the_revision_rises() {
         let host = RestoreHost::new();
         fs::copy(member.host.path("last.db"), host.path("prod.db")).unwrap();
         if is_old {
-            install_old_etcdutl(&host)
+            install_old_etcdutl(&host);
         } else {
-            host.install_etcdutl("3.5", "")
+            host.install_etcdutl("3.5", "");
         }
         host
     };
