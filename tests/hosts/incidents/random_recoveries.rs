@@ -64,7 +64,8 @@ fn stored_revision(host: &Host) -> Option<i64> {
 
 fn number_after(label: &str, text: &str) -> i64 {
     let (_, rest) = text.split_once(label).unwrap_or_else(|| panic!("no {label:?} in {text}"));
-    rest.chars().take_while(char::is_ascii_digit).collect::<String>().parse().unwrap()
+    let digits = rest.chars().filter(|c| *c != ',').take_while(char::is_ascii_digit);
+    digits.collect::<String>().parse().unwrap()
 }
 
 /// Returns the revision of the new cluster that a next step makes.

@@ -111,6 +111,12 @@ fn describe_loss(kept: &str, wal: &WalWrites) -> String {
         WalWrites::Pending(_, entries) => {
             format!("Kept: {kept}, and {}. Lost: all later writes.", count_entries(*entries))
         }
+        // The other members can have given the later revisions to other writes.
+        WalWrites::Replayed(replayed) if replayed.committed_revision < replayed.revision => format!(
+            "Kept: revision {}, and {} of the WAL that may not be committed. Lost: all other later writes.",
+            format_revision(replayed.committed_revision),
+            quantity(replayed.revision.0.abs_diff(replayed.committed_revision.0), "later write")
+        ),
         WalWrites::Replayed(_) => format!("Kept: {kept}, from the db and its WAL. Lost: all later writes."),
         WalWrites::Lost(loss) => format!("Kept: {kept}. Lost: {}, and all later writes.", loss.describe()),
     }

@@ -319,11 +319,9 @@ fn save_backup(cluster: &TestCluster, member: usize, host: &RestoreHost) {
     assert!(etcdctl.arg(host.path("backups/last.db")).output().unwrap().status.success());
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-guards: slow"]
-async fn failed_writes_of_a_cut_off_leader_do_not_outweigh_a_snapshot() {
-    let host = RestoreHost::new();
-    let (mut cluster, client) = cluster_with_leader_m1(&host).await;
+/// Returns three killed members. Only the WAL of m1 has the puts after revision 2, and none is committed.
+async fn cluster_with_failed_writes(host: &RestoreHost) -> TestCluster {
+    let (mut cluster, client) = cluster_with_leader_m1(host).await;
     let wal = data_of(&cluster).join("member/wal");
     let last_index = || read_wal(&wal).unwrap().unwrap().last_index.0.cast_signed();
     let before = last_index();
@@ -334,6 +332,25 @@ async fn failed_writes_of_a_cut_off_leader_do_not_outweigh_a_snapshot() {
     }
     wait_for("the puts in the WAL", || (last_index() >= before + 2 * WRITES).then_some(()));
     cluster.kill(0);
+    cluster
+}
+
+/// The other members can have given the later revisions to other writes, and those are lost.
+#[tokio::test(flavor = "multi_thread")]
+async fn plan_counts_the_loss_from_the_last_committed_revision() {
+    let host = RestoreHost::new();
+    let cluster = cluster_with_failed_writes(&host).await;
+    let plan = json(&host.confirm(&format!("{} --dry-run", recover(&cluster)), 0));
+    let words = plan["notes"][0].as_str().unwrap().split([' ', ',', '.']);
+    let numbers: Vec<i64> = words.filter_map(|word| word.parse().ok()).collect();
+    assert_eq!(numbers, [2, 2 * WRITES], "{plan}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
+async fn failed_writes_of_a_cut_off_leader_do_not_outweigh_a_snapshot() {
+    let host = RestoreHost::new();
+    let mut cluster = cluster_with_failed_writes(&host).await;
     (1..3).for_each(|member| cluster.restart(member).unwrap());
     let m2 = cluster.members()[1].client.raw();
     wait_for("a new leader", || {
