@@ -73,6 +73,10 @@ impl DataReader {
         )
     }
 
+    pub(in crate::host) fn has_damaged_wal(&mut self, directory: &Path) -> bool {
+        matches!(self.read_wal(directory), Err(Some(_)))
+    }
+
     /// Verifies the whole db and the WAL. A file that cannot be read has no position and no damage.
     pub fn read(&mut self, db_file: &Path, wal_directory: &Path) -> DataReport {
         let wal = self.read_wal(wal_directory);

@@ -250,7 +250,8 @@ impl Inspection<'_> {
         }
 
         let is_stopped = etcd.log.as_ref().is_some_and(|log| log.is_stopped);
-        if !self.has_started && !is_stopped {
+        // A clean stop leaves a whole db. But a running etcd never reads its WAL, so it misses damage there.
+        if !self.has_started && (!is_stopped || reader.has_damaged_wal(wal)) {
             etcd.storage.report = Some(reader.read(&db, wal));
         }
     }

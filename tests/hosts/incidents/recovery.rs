@@ -160,6 +160,17 @@ fn restore_of_an_old_snapshot_is_not_taken_for_a_start_without_data() {
     join_with(m1, m3, &found.command);
 }
 
+/// The log ends with a clean stop, so only the WAL itself shows the damage.
+#[test]
+fn steps_for_a_stopped_member_with_a_damaged_wal_can_be_followed() {
+    let cluster = stopped_cluster();
+    let m1 = &cluster.hosts[0];
+    m1.run(&damage_wal("key3"));
+    let command = diagnose(m1).find("gone for good").command_of("make a new cluster");
+    m1.run(&format!("{command} --confirm m1; systemctl start etcd"));
+    expect_keys(&cluster.hosts[..1], 5);
+}
+
 /// The settings of kubeadm's first node name no other member, and etcdtop has never run there.
 #[test]
 fn first_node_with_a_damaged_wal_is_replaced_and_not_recovered() {
