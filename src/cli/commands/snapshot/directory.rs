@@ -91,6 +91,14 @@ impl<'a> SnapshotRow<'a> {
         Self { decision: Some(decision), ..Self::new(saved) }
     }
 
+    fn cluster_name(&self, names: &BTreeMap<ClusterId, String>) -> Option<String> {
+        let id = self.cluster_id?;
+        if let Some(context) = self.saved.context() {
+            return Some(context.into());
+        }
+        Some(names.get(&id).cloned().unwrap_or_else(|| id.to_string()))
+    }
+
     fn cells(&self, now: Timestamp, names: &BTreeMap<ClusterId, String>) -> Vec<String> {
         let mut verified = match self.problem {
             Some(problem) if self.saved.is_damaged => format!("DAMAGED: {problem}"),
@@ -107,10 +115,7 @@ impl<'a> SnapshotRow<'a> {
         }
         let mut cells: Vec<_> = self.decision.iter().cloned().collect();
         cells.extend([
-            or_dash(self.cluster_id.map(|id| {
-                let name = self.saved.context().or(names.get(&id).map(String::as_str));
-                name.map_or_else(|| id.to_string(), str::to_owned)
-            })),
+            or_dash(self.cluster_name(names)),
             age(time_between(self.taken_at, now)),
             or_dash(self.revision.map(format_revision)),
             or_dash(self.keys.map(thousands)),

@@ -62,7 +62,10 @@ impl MemberRestore {
     }
 
     pub(super) fn old_wal_ids(&self) -> Option<(ClusterId, MemberId)> {
-        read_wal_ids(&self.untouched_member.as_ref().map_or_else(|| self.wal(), |member| member.wal.clone()))
+        match &self.untouched_member {
+            Some(member) => read_wal_ids(&member.wal),
+            None => read_wal_ids(&self.wal()),
+        }
     }
 
     fn is_of_snapshot(&self, memory: &Memory) -> bool {
