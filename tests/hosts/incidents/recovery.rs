@@ -156,7 +156,8 @@ fn restore_of_an_old_snapshot_is_not_taken_for_a_start_without_data() {
     restart_after(m1, &format!("etcdtop snapshot restore {file} {flags}"));
     wait_until_healthy(&cluster.hosts[..1]);
     expect_refusal(m2, "etcdtop recover quorum --confirm m2", "has a quorum on m1");
-    let found = diagnose(m3).expect("is not a member of the cluster", "").expect_copy("m1", Some(3));
+    let revision = m1.try_run(&etcdctl(m1, "get key0 -w json")).json()["header"]["revision"].as_i64();
+    let found = diagnose(m3).expect("is not a member of the cluster", "").expect_copy("m1", revision);
     join_with(m1, m3, &found.command);
 }
 
