@@ -86,7 +86,7 @@ impl LogError {
     pub fn look(&self, installation: &Installation) -> NextStep {
         let Some(cause) = self.known else { return NextStep::default() };
         // A test checks that no look needs this basis.
-        let look = join_steps(&cause.row().look, installation, Some(self)).by_etcd_error();
+        let look = join_steps(&cause.row().look, installation, Some(self)).measured();
         if matches!(cause.row().remedy, Remedy::OnPeer(_)) && installation.row().can_inspect_host {
             return look.then(installation.diagnose_advice("the host of that member"));
         }
@@ -101,7 +101,7 @@ impl LogError {
         let repair = match &cause.row().condition {
             Some(condition) => repair.only_if(condition),
             // A test checks that only a row with `is_certain` has a step that needs this basis.
-            None => repair.by_etcd_error(),
+            None => repair.measured(),
         };
         Some(self.look(installation).then(repair))
     }

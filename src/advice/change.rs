@@ -11,7 +11,7 @@
 //! `Change::new("stop process 812").measured()`. With only the log, it is
 //! `harmless!("find the process")`, and then `Change::new("stop it").only_if("if it is not etcd")`.
 
-use super::next_step::{Action, Basis, FixedMeans, FixedStep, Means, NextStep};
+use super::next_step::{Action, Basis, Means, NextStep};
 use crate::model::Sentence;
 
 /// Returns a [`NextStep`] that needs no cause. The arguments are those of `sentence!`.
@@ -28,8 +28,8 @@ pub(crate) use harmless;
 
 /// Steps of which at least one stops, changes or removes something.
 ///
-/// They cannot be shown until [`measured`](Self::measured), [`by_etcd_error`](Self::by_etcd_error),
-/// [`only_if`](Self::only_if) or [`continue_only_if`](Self::continue_only_if) says why they are right.
+/// They cannot be shown until [`measured`](Self::measured), [`only_if`](Self::only_if) or
+/// [`continue_only_if`](Self::continue_only_if) says why they are right.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct Change(NextStep);
@@ -38,7 +38,7 @@ impl Change {
     /// Returns one step without a command. See [`Instruction::text`](super::next_step::Instruction::text).
     #[expect(clippy::disallowed_methods, reason = "the step leaves this type only with a basis")]
     pub fn new(text: impl Into<Sentence>) -> Self {
-        Self(NextStep::unchecked(text.into()).replace_basis(Basis::Harmless, Basis::Missing))
+        Self(NextStep::unchecked(text.into()).replace_basis(Basis::Harmless, Basis::Measured))
     }
 
     /// Sets how the user does the last step.
@@ -92,26 +92,22 @@ impl Change {
     }
 
     /// Returns the steps for a cause that etcdtop has measured now.
-    /// An alarm, the member list and the metrics of a remote member count. A log line does not.
+    /// An alarm, the member list and the metrics of a remote member count. A log line counts only if its
+    /// error has one cause, and this host cannot test that again.
     pub fn measured(self) -> NextStep {
-        self.0.replace_basis(Basis::Missing, Basis::Measured)
-    }
-
-    /// Returns the steps for an error of etcd that has only one cause, and that this host cannot test again.
-    pub fn by_etcd_error(self) -> NextStep {
-        self.0.replace_basis(Basis::Missing, Basis::EtcdError)
+        self.0
     }
 
     /// Returns the steps with a condition such as `if it is not etcd` at the start of the first one.
     /// The look that decides belongs before them.
     pub fn only_if(self, condition: impl Into<Sentence>) -> NextStep {
-        self.0.replace_basis(Basis::Missing, Basis::Conditional).only_if(condition)
+        self.0.replace_basis(Basis::Measured, Basis::Conditional).only_if(condition)
     }
 
     /// Returns the steps after the step "continue only if `condition`".
     pub fn continue_only_if(self, condition: impl Into<Sentence>) -> NextStep {
         harmless!("continue only if {}", condition)
-            .then(self.0.replace_basis(Basis::Missing, Basis::Conditional))
+            .then(self.0.replace_basis(Basis::Measured, Basis::Conditional))
     }
 }
 
@@ -119,52 +115,5 @@ impl Change {
 impl From<NextStep> for Change {
     fn from(steps: NextStep) -> Self {
         Self(steps)
-    }
-}
-
-/// A [`Change`] of one step in a constant table.
-///
-/// A table that knows the basis turns it into a [`FixedStep`]. Else its reader gets a `Change`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[must_use]
-pub struct FixedChange {
-    text: &'static str,
-    means: FixedMeans,
-}
-
-impl FixedChange {
-    /// Returns a step without a command.
-    pub const fn advice(text: &'static str) -> Self {
-        Self { text, means: FixedMeans::Advice }
-    }
-
-    /// Returns a step with a command line of another program.
-    pub const fn shell(text: &'static str, command: &'static str) -> Self {
-        Self { text, means: FixedMeans::Shell(command) }
-    }
-
-    /// Returns a step with the address of a manual.
-    pub const fn link(text: &'static str, url: &'static str) -> Self {
-        Self { text, means: FixedMeans::Link(url) }
-    }
-
-    /// See [`Change::measured`].
-    pub const fn measured(self) -> FixedStep {
-        self.step(Basis::Measured)
-    }
-
-    /// See [`Change::only_if`].
-    pub const fn only_if(self, condition: &'static str) -> FixedStep {
-        self.step(Basis::Conditional).only_if(condition)
-    }
-
-    const fn step(self, basis: Basis) -> FixedStep {
-        FixedStep::with_basis(self.text, self.means, basis)
-    }
-}
-
-impl From<FixedChange> for Change {
-    fn from(change: FixedChange) -> Self {
-        Self(NextStep::from([change.step(Basis::Missing)].as_slice()))
     }
 }

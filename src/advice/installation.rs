@@ -110,13 +110,13 @@ impl Installation {
     }
 
     /// Replaces the placeholders in steps. See [`Self::fill`].
-    pub fn steps(&self, steps: impl Into<NextStep>, values: &[(&str, &str)]) -> NextStep {
-        steps.into().fill(|text| self.fill(text, values))
+    pub fn steps(&self, steps: NextStep, values: &[(&str, &str)]) -> NextStep {
+        steps.fill(|text| self.fill(text, values))
     }
 
     /// Replaces the placeholders in a change. See [`Self::fill`].
-    pub fn change(&self, change: impl Into<Change>, values: &[(&str, &str)]) -> Change {
-        change.into().fill(|text| self.fill(text, values))
+    pub fn change(&self, change: Change, values: &[(&str, &str)]) -> Change {
+        change.fill(|text| self.fill(text, values))
     }
 
     /// Returns the state after the user has followed [`Self::stop_advice`].
@@ -130,21 +130,21 @@ impl Installation {
         if self.is_manifest_moved {
             harmless!("leave etcd stopped").into()
         } else {
-            self.change(self.row().stop, &[])
+            self.change((self.row().stop)(), &[])
         }
     }
 
     /// Returns the step that gets etcd started.
     pub fn start_advice(&self) -> NextStep {
         match self.row().check_kubelet {
-            Some(check) if !self.is_manifest_moved => self.steps(check, &[]),
-            _ => self.steps(self.row().start, &[]),
+            Some(check) if !self.is_manifest_moved => self.steps(check(), &[]),
+            _ => self.steps((self.row().start)(), &[]),
         }
     }
 
     /// Returns the step that shows etcd's log.
     pub fn log_advice(&self) -> NextStep {
-        self.steps(self.row().read_log, &[]).about_log()
+        self.steps((self.row().read_log)(), &[]).about_log()
     }
 }
 

@@ -8,7 +8,6 @@ use std::fmt;
 use itertools::Itertools;
 
 use super::copy_table::CopyRow;
-use super::verbs::is_harmless;
 use crate::model::text::{printable, shell_quoted};
 use crate::model::{ConnectionFlags, Part, Sentence, sentence};
 
@@ -115,12 +114,8 @@ pub enum Basis {
     Harmless,
     /// etcdtop has measured the cause now.
     Measured,
-    /// An error of etcd leaves no doubt about the cause.
-    EtcdError,
     /// The step or an earlier one states a condition, which the operator decides.
     Conditional,
-    /// Only inside a `Change`.
-    Missing,
 }
 
 /// One step of a [`NextStep`].
@@ -134,6 +129,8 @@ pub struct Instruction {
     pub basis: Basis,
     /// Whether the step is to read the log of etcd.
     is_about_log: bool,
+    /// Whether the command makes systemd start a unit.
+    starts_unit: bool,
 }
 
 impl Instruction {
@@ -189,82 +186,6 @@ impl Instruction {
     }
 }
 
-/// A step in a constant table. See [`Instruction::text`].
-///
-/// The constructors take only the texts that `harmless!` takes: a table with another text does not compile.
-/// Other steps come from a [`FixedChange`](super::change::FixedChange).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FixedStep {
-    host: Option<&'static str>,
-    condition: Option<&'static str>,
-    text: &'static str,
-    means: FixedMeans,
-    basis: Basis,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FixedMeans {
-    Advice,
-    Shell(&'static str),
-    Etcdtop(&'static str),
-    Link(&'static str),
-}
-
-impl FixedStep {
-    /// Returns a step without a command.
-    ///
-    /// # Panics
-    ///
-    /// Panics if `text` orders a change. In a constant, that is a compile error.
-    pub const fn advice(text: &'static str) -> Self {
-        assert!(is_harmless(text), "this step needs a `FixedChange`");
-        Self::with_basis(text, FixedMeans::Advice, Basis::Harmless)
-    }
-
-    /// Returns a step with a command line of another program.
-    pub const fn shell(text: &'static str, command: &'static str) -> Self {
-        Self { means: FixedMeans::Shell(command), ..Self::advice(text) }
-    }
-
-    /// Returns a step with a command of etcdtop. Only a command for this host gets the connection flags.
-    pub const fn etcdtop(text: &'static str, arguments: &'static str) -> Self {
-        Self { means: FixedMeans::Etcdtop(arguments), ..Self::advice(text) }
-    }
-
-    pub(super) const fn with_basis(text: &'static str, means: FixedMeans, basis: Basis) -> Self {
-        Self { host: None, condition: None, text, means, basis }
-    }
-
-    /// Puts a condition such as `if it exits` before the text.
-    #[must_use]
-    pub const fn only_if(self, condition: &'static str) -> Self {
-        Self { condition: Some(condition), ..self }
-    }
-
-    /// Sets [`Instruction::host`].
-    #[must_use]
-    pub const fn on(self, host: &'static str) -> Self {
-        Self { host: Some(host), ..self }
-    }
-}
-
-impl From<&FixedStep> for Instruction {
-    fn from(step: &FixedStep) -> Self {
-        let means = match step.means {
-            FixedMeans::Advice => Means::Advice,
-            FixedMeans::Link(url) => Means::Link(url),
-            FixedMeans::Shell(command) => Means::Shell(command.into()),
-            FixedMeans::Etcdtop(arguments) if step.host.is_none() => Means::Etcdtop(arguments.into()),
-            FixedMeans::Etcdtop(arguments) => Means::Shell(format!("etcdtop {arguments}")),
-        };
-        let text = match step.condition {
-            Some(condition) => format!("{condition}, {}", step.text).into(),
-            None => step.text.into(),
-        };
-        Self { host: step.host.map(Sentence::from), text, means, basis: step.basis, is_about_log: false }
-    }
-}
-
 /// The steps that the user should take after a finding or a refusal, in order. Safe to print.
 ///
 /// [`Display`](fmt::Display) joins them in one line, without the commands that need connection flags.
@@ -286,6 +207,7 @@ impl NextStep {
             means: Means::Advice,
             basis: Basis::Harmless,
             is_about_log: false,
+            starts_unit: false,
         };
         Self { steps: vec![step], ..Self::default() }
     }
@@ -412,11 +334,8 @@ impl NextStep {
     #[must_use]
     pub fn then_start(self, mut start: Self) -> Self {
         let may_edit_unit = self.steps.iter().any(|step| step.means == Means::Advice);
-        for step in &mut start.steps {
-            if may_edit_unit
-                && let Means::Shell(command) = &mut step.means
-                && ["systemctl start ", "systemctl restart "].iter().any(|verb| command.starts_with(verb))
-            {
+        for step in start.steps.iter_mut().filter(|step| may_edit_unit && step.starts_unit) {
+            if let Means::Shell(command) = &mut step.means {
                 command.insert_str(0, "systemctl daemon-reload && ");
             }
         }
@@ -463,6 +382,15 @@ impl NextStep {
 
     pub(crate) const fn has_start(&self) -> bool {
         self.has_start
+    }
+
+    /// Marks the steps for [`Self::then_start`].
+    #[must_use]
+    pub(super) fn starting_unit(mut self) -> Self {
+        for step in &mut self.steps {
+            step.starts_unit = true;
+        }
+        self
     }
 
     /// Marks the steps for [`Self::with_log_screen`].
@@ -619,12 +547,6 @@ impl fmt::Display for NextStep {
             _ => step.sentence().to_string(),
         });
         write!(f, "{}", steps.format("; "))
-    }
-}
-
-impl From<&[FixedStep]> for NextStep {
-    fn from(steps: &[FixedStep]) -> Self {
-        Self { steps: steps.iter().map(Instruction::from).collect(), ..Self::default() }
     }
 }
 

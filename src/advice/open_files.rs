@@ -4,18 +4,23 @@ use std::net::IpAddr;
 
 use itertools::Itertools;
 
-use super::change::{FixedChange, harmless};
-use super::next_step::{FixedStep, NextStep};
+use super::change::{Change, harmless};
+use super::next_step::NextStep;
 use crate::model::MemberView;
 use crate::model::endpoint::parse_urls;
 use crate::model::text::shell_quoted;
 
-pub(crate) const FIND_CLIENT: FixedStep =
-    FixedStep::shell("find the client with many connections", "ss -tnp");
-pub(crate) const REPAIR_CLIENT: FixedStep =
-    FixedChange::advice("restart it, and have it repaired").only_if("if the client leaks connections");
-pub(crate) const RAISE_LIMIT: FixedStep = FixedChange::advice("raise {file_limit}, and restart etcd")
-    .only_if("if the clients need their connections");
+pub(crate) fn find_client() -> NextStep {
+    harmless!("find the client with many connections").by_shell("ss -tnp")
+}
+
+pub(crate) fn repair_client() -> NextStep {
+    Change::new("restart it, and have it repaired").only_if("if the client leaks connections")
+}
+
+pub(crate) fn raise_limit() -> NextStep {
+    Change::new("raise {file_limit}, and restart etcd").only_if("if the clients need their connections")
+}
 
 /// Returns the step that shows the process behind `client`, or `None` if the URL that it uses is unknown.
 pub(crate) fn find_process(client: IpAddr, m: &MemberView) -> Option<NextStep> {

@@ -15,8 +15,8 @@ mod unknown_cause;
 
 use super::evidence::Evidence;
 use super::finding::Finding;
-use super::signals::SLOW_DISK;
-use crate::advice::open_files::FIND_CLIENT;
+use super::signals::slow_disk;
+use crate::advice::open_files::find_client;
 use crate::model::sentence;
 
 pub(super) use self::merge::merge;
@@ -41,11 +41,11 @@ pub(super) fn combine(input: &Evidence<'_>, mut found: Vec<Finding>) -> Vec<Find
             finding.context.load = load::find_source(input, finding);
         }
         if let Some(step) = &finding.context.load.find_process {
-            finding.next.replace(&[FIND_CLIENT].as_slice().into(), step.clone());
+            finding.next.replace(&find_client(), step.clone());
         }
         if let Some(report) = &finding.context.resource {
             if report.has_unexplained_traffic {
-                finding.next.remove(&SLOW_DISK.into());
+                finding.next.remove(&slow_disk());
             }
             finding.next.insert_after_actions(report.steps.clone());
         }

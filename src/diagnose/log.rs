@@ -121,7 +121,7 @@ impl<'a> JudgedLog<'a> {
             && (!self.is_healthy() || self.input.view.has_no_space())
             && let Some(advice) = installation.no_space_exit_advice()
         {
-            return advice.by_etcd_error();
+            return advice.measured();
         }
         let example = self.report.warnings.iter().find(|group| group.cause == Some(cause));
         let error = LogError {

@@ -51,7 +51,7 @@ fn logged_cause_has_a_look_and_a_condition_and_a_measured_one_has_neither() {
     assert_eq!(bases(&logged), [Basis::Harmless, Basis::Conditional]);
     let measured = Cause::PortInUse.repair(&Installation::default()).unwrap().measured();
     assert_eq!(bases(&measured), [Basis::Measured]);
-    assert_eq!(bases(&advise(Cause::UnknownFlag, "", InstallationKind::Systemd)), [Basis::EtcdError]);
+    assert_eq!(bases(&advise(Cause::UnknownFlag, "", InstallationKind::Systemd)), [Basis::Measured]);
 }
 
 #[test]

@@ -3,32 +3,32 @@
 
 use super::manuals;
 use super::row::{InstallationRow, Repairs};
-use crate::advice::change::FixedChange;
-use crate::advice::next_step::FixedStep;
+use crate::advice::change::{Change, harmless};
+use crate::advice::next_step::Means;
 
 pub(super) const K3S: InstallationRow = InstallationRow {
     name: "k3s",
     data_dir: Some("/var/lib/rancher/k3s/server/db/etcd"),
     can_inspect_host: true,
     repairs: Repairs::Manual(&manuals::K3S),
-    read_log: &[FixedStep::shell("read etcd's log", "journalctl -u k3s")],
+    read_log: || harmless!("read etcd's log").by_shell("journalctl -u k3s"),
     print_log: Some("journalctl -u k3s -n 5000 -o short-iso"),
-    find_stopper: &[FixedStep::shell(
-        "read the last lines before each start, because etcd ends with k3s",
-        "journalctl -u k3s",
-    )],
-    stop: FixedChange::shell("stop k3s", "systemctl stop k3s"),
-    start: &[FixedStep::shell("start k3s", "systemctl start k3s")],
+    find_stopper: || {
+        harmless!("read the last lines before each start, because etcd ends with k3s")
+            .by_shell("journalctl -u k3s")
+    },
+    stop: || Change::new("stop k3s").by_shell("systemctl stop k3s"),
+    start: || harmless!("start k3s").by_shell("systemctl start k3s").starting_unit(),
     check_kubelet: None,
     set_flag: "add {arguments} to etcd-arg in /etc/rancher/{kind}/config.yaml",
     rejoin: &[],
     rejoin_variables: None,
     may_start_empty: true,
     remove_member: Some("turn its service off, and run kubectl delete node NODE"),
-    renew_certificates: FixedChange::link(
-        "renew the certificate as the manual says",
-        "https://docs.k3s.io/cli/certificate",
-    ),
+    renew_certificates: || {
+        Change::new("renew the certificate as the manual says")
+            .by(Means::Link("https://docs.k3s.io/cli/certificate"))
+    },
     file_limit: "LimitNOFILE of etcd's service",
     metrics_url: Some("http://*:2381"),
     embedded_in: Some("k3s"),
@@ -40,21 +40,21 @@ pub(super) const RKE2: InstallationRow = InstallationRow {
     data_dir: Some("/var/lib/rancher/rke2/server/db/etcd"),
     repairs: Repairs::Manual(&manuals::RKE2),
     // `systemctl stop rke2-server` leaves etcd running.
-    stop: FixedChange::shell("stop RKE2 and all its pods", "rke2-killall.sh"),
-    start: &[FixedStep::shell("start RKE2", "systemctl start rke2-server")],
-    read_log: &[FixedStep::shell(
-        "read /var/log/pods/kube-system_etcd-*, and the log of RKE2",
-        "journalctl -u rke2-server",
-    )],
+    stop: || Change::new("stop RKE2 and all its pods").by_shell("rke2-killall.sh"),
+    start: || harmless!("start RKE2").by_shell("systemctl start rke2-server").starting_unit(),
+    read_log: || {
+        harmless!("read /var/log/pods/kube-system_etcd-*, and the log of RKE2")
+            .by_shell("journalctl -u rke2-server")
+    },
     print_log: Some("cat $(ls -tr /var/log/pods/kube-system_etcd-*/etcd/*.log)"),
-    find_stopper: &[
-        FixedStep::advice("look for failed probes in the log of the kubelet"),
-        FixedStep::shell("read the log of RKE2", "journalctl -u rke2-server"),
-    ],
-    renew_certificates: FixedChange::link(
-        "renew the certificate as the manual says",
-        "https://docs.rke2.io/security/certificates",
-    ),
+    find_stopper: || {
+        harmless!("look for failed probes in the log of the kubelet")
+            .then(harmless!("read the log of RKE2").by_shell("journalctl -u rke2-server"))
+    },
+    renew_certificates: || {
+        Change::new("renew the certificate as the manual says")
+            .by(Means::Link("https://docs.rke2.io/security/certificates"))
+    },
     embedded_in: None,
     ..K3S
 };
@@ -63,15 +63,16 @@ pub(super) const K0S: InstallationRow = InstallationRow {
     name: "k0s",
     data_dir: Some("/var/lib/k0s/etcd"),
     repairs: Repairs::Manual(&manuals::K0S),
-    read_log: &[FixedStep::shell("read etcd's log", "journalctl -u k0scontroller")],
+    read_log: || harmless!("read etcd's log").by_shell("journalctl -u k0scontroller"),
     print_log: Some("journalctl -u k0scontroller -n 5000 -o short-iso"),
-    find_stopper: &[FixedStep::shell("read the last lines before each start", "journalctl -u k0scontroller")],
-    stop: FixedChange::shell("stop k0s", "systemctl stop k0scontroller"),
-    start: &[FixedStep::shell("start k0s", "systemctl start k0scontroller")],
-    renew_certificates: FixedChange::shell(
-        "restart k0s, which renews the certificate",
-        "systemctl restart k0scontroller",
-    ),
+    find_stopper: || {
+        harmless!("read the last lines before each start").by_shell("journalctl -u k0scontroller")
+    },
+    stop: || Change::new("stop k0s").by_shell("systemctl stop k0scontroller"),
+    start: || harmless!("start k0s").by_shell("systemctl start k0scontroller").starting_unit(),
+    renew_certificates: || {
+        Change::new("restart k0s, which renews the certificate").by_shell("systemctl restart k0scontroller")
+    },
     set_flag: "set {entries} under spec.storage.etcd.extraArgs in /etc/k0s/k0s.yaml",
     remove_member: Some("run k0s etcd leave --peer-address {host}, and stop k0s there"),
     metrics_url: None,
@@ -85,22 +86,21 @@ pub(super) const OPENSHIFT: InstallationRow = InstallationRow {
     data_dir: Some("/var/lib/etcd"),
     repairs: Repairs::Manual(&manuals::OPENSHIFT),
     file_limit: "etcd's limit of open files",
-    read_log: &[FixedStep::advice("read its log in /var/log/pods/openshift-etcd_etcd-*")],
+    read_log: || harmless!("read its log in /var/log/pods/openshift-etcd_etcd-*"),
     print_log: Some("cat $(ls -tr /var/log/pods/openshift-etcd_etcd-*/etcd/*.log)"),
-    find_stopper: &[FixedStep::shell(
-        "look for failed probes and new revisions",
-        "oc get events -n openshift-etcd",
-    )],
-    stop: FixedChange::shell("stop etcd", "/usr/local/bin/disable-etcd.sh"),
-    start: &[FixedStep::shell(
-        "start etcd",
-        "mv /home/core/assets/manifests-stopped/etcd-pod.yaml /etc/kubernetes/manifests/",
-    )],
-    check_kubelet: Some(&[FixedStep::advice("check that the kubelet runs")]),
-    renew_certificates: FixedChange::shell(
-        "find out why the operator does not renew it",
-        "oc describe clusteroperator etcd",
-    ),
+    find_stopper: || {
+        harmless!("look for failed probes and new revisions").by_shell("oc get events -n openshift-etcd")
+    },
+    stop: || Change::new("stop etcd").by_shell("/usr/local/bin/disable-etcd.sh"),
+    start: || {
+        harmless!("start etcd")
+            .by_shell("mv /home/core/assets/manifests-stopped/etcd-pod.yaml /etc/kubernetes/manifests/")
+    },
+    check_kubelet: Some(|| harmless!("check that the kubelet runs")),
+    renew_certificates: || {
+        Change::new("find out why the operator does not renew it")
+            .by_shell("oc describe clusteroperator etcd")
+    },
     set_flag: "set {arguments} in the resource etcd/cluster, if it has that field",
     may_start_empty: false,
     remove_member: Some("run oc delete machine -n openshift-machine-api MACHINE"),
@@ -115,15 +115,14 @@ pub(super) const TALOS: InstallationRow = InstallationRow {
     repairs: Repairs::Manual(&manuals::TALOS),
     can_inspect_host: false,
     file_limit: "etcd's limit of open files",
-    read_log: &[FixedStep::shell("read etcd's log", "talosctl -n {host} logs etcd")],
+    read_log: || harmless!("read etcd's log").by_shell("talosctl -n {host} logs etcd"),
     print_log: Some("talosctl -n {host} logs etcd"),
-    find_stopper: &[FixedStep::shell("read the events of the service", "talosctl -n {host} service etcd")],
-    stop: FixedChange::shell("shut down its node", "talosctl -n {host} shutdown --force"),
-    start: &[FixedStep::shell("start its node, or reboot it", "talosctl -n {host} reboot")],
-    renew_certificates: FixedChange::shell(
-        "reboot the node, which renews the certificate",
-        "talosctl -n {host} reboot",
-    ),
+    find_stopper: || harmless!("read the events of the service").by_shell("talosctl -n {host} service etcd"),
+    stop: || Change::new("shut down its node").by_shell("talosctl -n {host} shutdown --force"),
+    start: || harmless!("start its node, or reboot it").by_shell("talosctl -n {host} reboot"),
+    renew_certificates: || {
+        Change::new("reboot the node, which renews the certificate").by_shell("talosctl -n {host} reboot")
+    },
     set_flag: "set {entries} under cluster.etcd.extraArgs in the machine configuration",
     may_start_empty: false,
     remove_member: Some("run talosctl -n {host} etcd leave, if that node still works"),

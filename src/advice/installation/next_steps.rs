@@ -126,7 +126,7 @@ impl Installation {
 
     /// Returns the next step that renews the server certificate.
     pub fn renewal_advice(&self) -> Change {
-        self.change(self.row().renew_certificates, &[("certificate", "etcd-server")])
+        self.change((self.row().renew_certificates)(), &[("certificate", "etcd-server")])
     }
 
     /// Returns the same for a file.
@@ -134,7 +134,7 @@ impl Installation {
     pub fn file_renewal_advice(&self, file: &CertificateFile) -> Change {
         match kubeadm_name(file) {
             Some(name) => {
-                self.change(InstallationKind::Kubeadm.row().renew_certificates, &[("certificate", name)])
+                self.change((InstallationKind::Kubeadm.row().renew_certificates)(), &[("certificate", name)])
             }
             None if self.kind == InstallationKind::Kubeadm => Self::default().renewal_advice(),
             None => self.renewal_advice(),

@@ -1,9 +1,8 @@
 //! The rows of installations on hosts where the user manages the members.
 
 use super::row::{InstallationRow, Repairs};
-use crate::advice::change::FixedChange;
+use crate::advice::change::{Change, harmless};
 use crate::advice::guide::GuideLine::{Code, Text};
-use crate::advice::next_step::FixedStep;
 
 /// Names no command, because a command of another kind can do harm.
 pub(super) const UNKNOWN: InstallationRow = InstallationRow {
@@ -11,23 +10,22 @@ pub(super) const UNKNOWN: InstallationRow = InstallationRow {
     data_dir: None,
     can_inspect_host: true,
     repairs: Repairs::Etcdtop,
-    read_log: &[FixedStep::advice("read etcd's log")],
+    read_log: || harmless!("read etcd's log"),
     print_log: None,
-    find_stopper: &[
-        FixedStep::advice("read the log of what starts etcd"),
-        FixedStep::advice(
-            "look for a probe, a timeout, a watchdog, or on Kubernetes containerd's cgroup driver",
-        ),
-    ],
-    stop: FixedChange::advice("stop etcd"),
-    start: &[FixedStep::advice("start etcd")],
+    find_stopper: || {
+        harmless!("read the log of what starts etcd").then(harmless!(
+            "look for a probe, a timeout, a watchdog, or on Kubernetes containerd's cgroup driver"
+        ))
+    },
+    stop: || Change::new("stop etcd"),
+    start: || harmless!("start etcd"),
     check_kubelet: None,
     set_flag: "set {flags}",
     rejoin: &[Text("For the exact commands, use --installation KIND.")],
     rejoin_variables: Some("Or set these variables, without the flags:"),
     may_start_empty: true,
     remove_member: None,
-    renew_certificates: FixedChange::advice("renew the certificate"),
+    renew_certificates: || Change::new("renew the certificate"),
     file_limit: "etcd's limit of open files",
     metrics_url: None,
     embedded_in: None,
@@ -36,14 +34,14 @@ pub(super) const UNKNOWN: InstallationRow = InstallationRow {
 
 pub(super) const PROCESS: InstallationRow = InstallationRow {
     name: "a plain process",
-    read_log: &[FixedStep::advice("read the output of the etcd process")],
+    read_log: || harmless!("read the output of the etcd process"),
     print_log: None,
-    find_stopper: &[
-        FixedStep::advice("find the script or the supervisor that stops it"),
-        FixedStep::advice("check its health check and its timeouts"),
-    ],
-    stop: FixedChange::advice("stop the etcd process"),
-    start: &[FixedStep::advice("start etcd with its former command line")],
+    find_stopper: || {
+        harmless!("find the script or the supervisor that stops it")
+            .then(harmless!("check its health check and its timeouts"))
+    },
+    stop: || Change::new("stop the etcd process"),
+    start: || harmless!("start etcd with its former command line"),
     set_flag: "set {flags} in its command line",
     rejoin: &[Text("Set the flags in its command line, or in its --config-file if it has one.")],
     ..UNKNOWN
@@ -51,14 +49,16 @@ pub(super) const PROCESS: InstallationRow = InstallationRow {
 
 pub(super) const SYSTEMD: InstallationRow = InstallationRow {
     name: "systemd",
-    read_log: &[FixedStep::shell("read etcd's log", "journalctl -u {unit}")],
+    read_log: || harmless!("read etcd's log").by_shell("journalctl -u {unit}"),
     print_log: Some("journalctl -u {unit} -n 5000 -o short-iso"),
-    find_stopper: &[
-        FixedStep::shell("read its log", "journalctl -u {unit}").only_if("if you did not stop it"),
-        FixedChange::advice("remove WatchdogSec, or raise TimeoutStartSec").only_if("if systemd stops it"),
-    ],
-    stop: FixedChange::shell("stop etcd", "systemctl stop {unit}"),
-    start: &[FixedStep::shell("start etcd", "systemctl start {unit}")],
+    find_stopper: || {
+        harmless!("read its log")
+            .by_shell("journalctl -u {unit}")
+            .only_if("if you did not stop it")
+            .then(Change::new("remove WatchdogSec, or raise TimeoutStartSec").only_if("if systemd stops it"))
+    },
+    stop: || Change::new("stop etcd").by_shell("systemctl stop {unit}"),
+    start: || harmless!("start etcd").by_shell("systemctl start {unit}").starting_unit(),
     set_flag: "set {flags} in ExecStart, or {variables} in the EnvironmentFile (not both)",
     rejoin: &[
         Text(
@@ -74,8 +74,8 @@ pub(super) const SYSTEMD: InstallationRow = InstallationRow {
 
 /// The instance on another host is unknown. A stop of all instances could stop a second cluster too.
 pub(super) const SYSTEMD_TEMPLATE: InstallationRow = InstallationRow {
-    stop: FixedChange::shell("find etcd's unit, and stop it", "systemctl list-units --all {unit}"),
-    start: &[FixedStep::shell("find its unit, and start it", "systemctl list-units --all {unit}")],
+    stop: || Change::new("find etcd's unit, and stop it").by_shell("systemctl list-units --all {unit}"),
+    start: || harmless!("find its unit, and start it").by_shell("systemctl list-units --all {unit}"),
     rejoin: &[
         Text(
             "The flags belong in ExecStart. Stop its unit. When its data is moved, enable and start that \
@@ -89,18 +89,18 @@ pub(super) const SYSTEMD_TEMPLATE: InstallationRow = InstallationRow {
 pub(super) const KUBEADM: InstallationRow = InstallationRow {
     name: "kubeadm",
     data_dir: Some("/var/lib/etcd"),
-    read_log: &[FixedStep::advice("read its log in /var/log/pods/kube-system_etcd-*")],
+    read_log: || harmless!("read its log in /var/log/pods/kube-system_etcd-*"),
     print_log: Some("cat $(ls -tr /var/log/pods/kube-system_etcd-*/etcd/*.log)"),
-    find_stopper: &[
-        FixedStep::shell("look for a probe that fails", "journalctl -u kubelet -g etcd"),
-        FixedStep::shell(
-            "check that containerd and the kubelet use the same cgroup driver",
-            "grep -rE 'SystemdCgroup|cgroupDriver' /etc/containerd /var/lib/kubelet/config.yaml",
-        ),
-    ],
-    stop: FixedChange::shell("stop etcd", "mv /etc/kubernetes/manifests/etcd.yaml /etc/kubernetes/"),
-    start: &[FixedStep::shell("start etcd", "mv /etc/kubernetes/etcd.yaml /etc/kubernetes/manifests/")],
-    check_kubelet: Some(&[FixedStep::shell("check that the kubelet runs", "systemctl status kubelet")]),
+    find_stopper: || {
+        harmless!("look for a probe that fails").by_shell("journalctl -u kubelet -g etcd").then(
+            harmless!("check that containerd and the kubelet use the same cgroup driver").by_shell(
+                "grep -rE 'SystemdCgroup|cgroupDriver' /etc/containerd /var/lib/kubelet/config.yaml",
+            ),
+        )
+    },
+    stop: || Change::new("stop etcd").by_shell("mv /etc/kubernetes/manifests/etcd.yaml /etc/kubernetes/"),
+    start: || harmless!("start etcd").by_shell("mv /etc/kubernetes/etcd.yaml /etc/kubernetes/manifests/"),
+    check_kubelet: Some(|| harmless!("check that the kubelet runs").by_shell("systemctl status kubelet")),
     set_flag: "set {flags} in etcd.yaml and in the ConfigMap kubeadm-config",
     rejoin: &[
         Text(
@@ -110,20 +110,20 @@ pub(super) const KUBEADM: InstallationRow = InstallationRow {
         Text("kubeadm join adds its own member: to use it, stop any running plan and remove this member."),
     ],
     rejoin_variables: None,
-    renew_certificates: FixedChange::shell("renew the certificate", "kubeadm certs renew {certificate}"),
+    renew_certificates: || Change::new("renew the certificate").by_shell("kubeadm certs renew {certificate}"),
     ..UNKNOWN
 };
 
 pub(super) const DOCKER: InstallationRow = InstallationRow {
     name: "Docker",
-    read_log: &[FixedStep::shell("read etcd's log", "{kind} logs {container}")],
+    read_log: || harmless!("read etcd's log").by_shell("{kind} logs {container}"),
     print_log: Some("{kind} logs {container} 2>&1"),
-    find_stopper: &[FixedStep::shell(
-        "check its health check and its memory limit",
-        "{kind} events --since 1h --until 0s --filter container={container}",
-    )],
-    stop: FixedChange::shell("stop etcd", "{kind} stop {container}"),
-    start: &[FixedStep::shell("start etcd", "{kind} start {container}")],
+    find_stopper: || {
+        harmless!("check its health check and its memory limit")
+            .by_shell("{kind} events --since 1h --until 0s --filter container={container}")
+    },
+    stop: || Change::new("stop etcd").by_shell("{kind} stop {container}"),
+    start: || harmless!("start etcd").by_shell("{kind} start {container}"),
     set_flag: "set {flags} in the command of the container",
     rejoin: &[
         Text("On the host, its data is in {data_dir}/member."),

@@ -3,9 +3,8 @@
 use super::manuals;
 use super::plain::UNKNOWN;
 use super::row::{InstallationRow, Repairs};
-use crate::advice::change::FixedChange;
+use crate::advice::change::{Change, harmless};
 use crate::advice::guide::GuideLine::{Code, Text};
-use crate::advice::next_step::FixedStep;
 
 const ON_DELETE: &str = r#"{kubectl} patch statefulset {stateful_set} -p '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'"#;
 /// Kubernetes cannot stop one pod of a `StatefulSet`, but the pod can get an image without etcd.
@@ -18,14 +17,15 @@ pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
     name: "a StatefulSet",
 
     can_inspect_host: false,
-    read_log: &[FixedStep::shell("read etcd's log", "{kubectl} logs {pod} --all-containers")],
+    read_log: || harmless!("read etcd's log").by_shell("{kubectl} logs {pod} --all-containers"),
     print_log: Some("{kubectl} logs {pod} --all-containers"),
-    find_stopper: &[
-        FixedStep::shell("look for a probe that fails", "{kubectl} describe pod {pod}"),
-        FixedChange::advice("correct it or give it more time").only_if("if a probe fails"),
-    ],
-    stop: FixedChange::shell("stop etcd", STOP),
-    start: &[FixedStep::shell("find out why its pod does not start", "{kubectl} describe pod {pod}")],
+    find_stopper: || {
+        harmless!("look for a probe that fails")
+            .by_shell("{kubectl} describe pod {pod}")
+            .then(Change::new("correct it or give it more time").only_if("if a probe fails"))
+    },
+    stop: || Change::new("stop etcd").by_shell(STOP),
+    start: || harmless!("find out why its pod does not start").by_shell("{kubectl} describe pod {pod}"),
 
     set_flag: "set {flags} in the StatefulSet",
     rejoin: &[
@@ -88,7 +88,7 @@ pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
             Text("If you have removed the two flags, restart all clients that watch keys."),
         ],
     },
-    renew_certificates: FixedChange::advice("renew the certificate in the Secret that the pods mount"),
+    renew_certificates: || Change::new("renew the certificate in the Secret that the pods mount"),
     ..UNKNOWN
 };
 
@@ -100,9 +100,9 @@ pub(super) const BITNAMI: InstallationRow = InstallationRow {
     remove_member: Some(
         "lower replicaCount with helm upgrade. Otherwise its pod deletes its data, and joins again",
     ),
-    renew_certificates: FixedChange::advice(
-        "renew the certificate in the Secret that existingSecret names in the Helm values",
-    ),
+    renew_certificates: || {
+        Change::new("renew the certificate in the Secret that existingSecret names in the Helm values")
+    },
     ..STATEFUL_SET
 };
 
@@ -112,11 +112,11 @@ pub(super) const OPERATOR: InstallationRow = InstallationRow {
     repairs: Repairs::Manual(&manuals::OPERATOR),
     may_start_empty: false,
     remove_member: Some("lower the size in the resource of the operator"),
-    stop: FixedChange::advice("stop it through the resource of the operator"),
+    stop: || Change::new("stop it through the resource of the operator"),
     set_flag: "set {arguments} in the resource of the operator",
     rejoin: &[],
-    renew_certificates: FixedChange::advice(
-        "renew the certificate in the Secret that the resource of the operator names",
-    ),
+    renew_certificates: || {
+        Change::new("renew the certificate in the Secret that the resource of the operator names")
+    },
     ..STATEFUL_SET
 };

@@ -1,13 +1,13 @@
 //! The columns of the table of installations.
 
 use super::manuals::Manuals;
-use crate::advice::change::FixedChange;
+use crate::advice::change::Change;
 use crate::advice::guide::GuideLine;
-use crate::advice::next_step::FixedStep;
+use crate::advice::next_step::NextStep;
 
 pub type Guide = &'static [GuideLine<&'static str>];
 
-type Steps = &'static [FixedStep];
+type Steps = fn() -> NextStep;
 
 /// The words and paths of one kind of installation.
 ///
@@ -28,7 +28,7 @@ pub struct InstallationRow {
     /// The next step if something stops etcd again and again.
     pub find_stopper: Steps,
     /// etcd must stay stopped after this step.
-    pub(super) stop: FixedChange,
+    pub(super) stop: fn() -> Change,
     /// Undoes `stop`.
     pub start: Steps,
     /// Replaces `start` for a static pod whose manifest is in place.
@@ -46,7 +46,7 @@ pub struct InstallationRow {
     /// How the distribution removes a member for good.
     pub remove_member: Option<&'static str>,
     /// `{certificate}` is kubeadm's name for it.
-    pub(super) renew_certificates: FixedChange,
+    pub(super) renew_certificates: fn() -> Change,
     /// The setting that limits the open files of etcd.
     pub file_limit: &'static str,
     /// Where `/metrics` are if the client port serves only gRPC. `*` is the host of the member.

@@ -103,7 +103,7 @@ impl SupervisorReport {
         };
         // Its errors are the past, and a unit that runs can have errors that do not stop etcd.
         let restart = Change::new("restart the unit").by_shell(format!("systemctl restart {unit}"));
-        let restart = restart.only_if("if etcd still does not run");
+        let restart = restart.only_if("if etcd still does not run").starting_unit();
         match self.errors.first() {
             Some(error) if error.raw().ends_with("9/KILL") => {
                 harmless!("look for the OOM killer").by_shell("dmesg").then(restart)

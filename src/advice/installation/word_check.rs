@@ -3,8 +3,9 @@
 use itertools::Itertools;
 use strum::IntoEnumIterator;
 
-use super::{InstallationKind, is_placeholder};
-use crate::advice::change::FixedChange;
+use super::{Guide, Installation, InstallationKind, InstallationRow, Procedure, Repairs, is_placeholder};
+use crate::advice::change::Change;
+use crate::advice::guide::GuideLine;
 use crate::advice::next_step::NextStep;
 use crate::model::installation::InstallationKind::{
     Bitnami, Docker, K0s, K3s, Kubeadm, OpenShift, Operator, Podman, Rke2, StatefulSet, Systemd, Talos,
@@ -104,54 +105,53 @@ pub fn assert_fit(texts: impl IntoIterator<Item = (InstallationKind, String)>) {
     assert!(errors.is_empty(), "{errors}");
 }
 
+/// Returns the steps of a row, with their placeholders.
+fn steps_of(row: &InstallationRow) -> Vec<NextStep> {
+    let looks = [row.read_log, row.find_stopper, row.start].into_iter().chain(row.check_kubelet);
+    let changes = [row.stop, row.renew_certificates].map(|change| change().measured());
+    let mut steps = looks.map(|look| look()).chain(changes).collect_vec();
+    steps.push(Change::new(row.set_flag).measured());
+    if let Repairs::Manual(manuals) = row.repairs {
+        steps.extend(Procedure::iter().map(|procedure| NextStep::from(manuals.of(procedure))));
+    }
+    steps
+}
+
+fn texts_of(row: &InstallationRow) -> Vec<String> {
+    let mut texts = steps_of(row).iter().map(ToString::to_string).collect_vec();
+    let restore: Guide = if let Repairs::Guided { restore } = row.repairs { restore } else { &[] };
+    for GuideLine::Code(line) | GuideLine::Text(line) in row.rejoin.iter().chain(restore) {
+        texts.push((*line).into());
+    }
+    let optional = [row.data_dir, row.print_log, row.rejoin_variables, row.remove_member, row.hidden_members];
+    texts.extend(optional.into_iter().flatten().chain([row.name, row.file_limit]).map(String::from));
+    texts
+}
+
 #[test]
 fn each_row_and_each_cause_has_short_steps() {
     for kind in InstallationKind::iter() {
-        let (installation, row) = (super::Installation::from(kind), kind.row());
-        let cells = [row.read_log, row.find_stopper, row.start];
-        for change in [row.stop, row.renew_certificates] {
-            installation.change(change, &[]).measured().assert_short_steps();
-        }
-        installation.change(FixedChange::advice(row.set_flag), &[]).measured().assert_short_steps();
-        for cell in cells.into_iter().chain(row.check_kubelet) {
-            installation.steps(cell, &[]).assert_short_steps();
-        }
-        for manual in super::Procedure::iter().filter_map(|procedure| installation.manual(procedure)) {
-            NextStep::from(manual).assert_short_steps();
-        }
-        for next in Cause::iter().filter_map(|cause| cause.advice(&installation)) {
-            next.assert_short_steps();
+        let installation = Installation::from(kind);
+        let causes = Cause::iter().filter_map(|cause| cause.advice(&installation));
+        for next in steps_of(kind.row()).into_iter().chain(causes) {
+            installation.steps(next, &[]).assert_short_steps();
         }
     }
 }
 
-/// Reads the `Debug` form, so that a new column needs no change here.
 #[test]
 fn each_cell_is_filled_with_words_of_its_own_kind() {
-    let fields = format!("{:?}", super::Installation::default());
-    let mut errors = Vec::new();
+    const PLACEHOLDERS: &str = "kind unit container compose pod stateful_set mounts directories kubectl host \
+        data_dir flags variables arguments entries bump file members name peer_urls certificate";
     let rows = InstallationKind::iter().map(|kind| (kind, kind.row()));
     for (kind, row) in
         rows.chain([(Docker, &super::plain::COMPOSE), (Systemd, &super::plain::SYSTEMD_TEMPLATE)])
     {
-        let row = format!("{row:#?}").replace("\n     ", "");
-        for (column, cell) in row.lines().filter_map(|line| line.trim().split_once(": ")) {
-            let own: &[&str] = match column {
-                "set_flag" => &["flags", "variables", "arguments", "entries"],
-                "repairs" => &["bump", "file", "members", "name", "peer_urls"],
-                "renew_certificates" => &["certificate"],
-                _ => &[],
-            };
-            let mut wrong = placeholders(cell)
-                .filter(|p| !fields.contains(&format!(" {p}: ")) && !own.contains(p))
-                .collect_vec();
-            wrong.extend(foreign_words(kind, cell));
-            let is_unused = column == "rejoin" && kind.is_managed();
-            let is_empty = cell.ends_with("[],") != is_unused || cell.split(' ').any(|word| word == "\"\",");
-            if is_empty || !wrong.is_empty() {
-                errors.push(format!("{kind}, {column}: {wrong:?} in {cell}"));
-            }
+        assert_eq!(row.rejoin.is_empty(), kind.is_managed(), "{kind}");
+        for text in texts_of(row) {
+            let mut wrong = foreign_words(kind, &text);
+            wrong.extend(placeholders(&text).filter(|name| !PLACEHOLDERS.split(' ').contains(name)));
+            assert!(!text.is_empty() && wrong.is_empty(), "{kind}: {wrong:?} in {text}");
         }
     }
-    assert!(errors.is_empty(), "{}", errors.join("\n"));
 }

@@ -12,13 +12,10 @@ fn diagnosis_at_other_endpoints_keeps_the_credentials() {
 }
 
 #[test]
-fn fixed_steps_give_connection_flags_only_to_commands_for_this_host() {
-    const STEPS: &[FixedStep] = &[
-        FixedStep::advice("wait"),
-        FixedStep::etcdtop("look there", "status"),
-        FixedStep::etcdtop("look there", "diagnose").on("m2"),
-    ];
-    let next = NextStep::from(STEPS);
+fn only_commands_of_etcdtop_get_the_connection_flags() {
+    let next = harmless!("wait")
+        .then(harmless!("look there").by_etcdtop("status"))
+        .then(harmless!("look there").by_shell("etcdtop diagnose").on("m2"));
     assert_eq!(next.steps()[2].host, Some("m2".into()));
     assert_eq!(
         next.rows(&ConnectionFlags::of_endpoints("a:1")),

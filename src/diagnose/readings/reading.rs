@@ -349,11 +349,6 @@ impl Reading {
 
     /// Returns what the user can do about a high value.
     pub fn next_step(&self, evidence: &ClusterEvidence) -> NextStep {
-        if let Some(action) = &self.signal.action
-            && let Some((first, rest)) = self.signal.next.split_at_checked(1)
-        {
-            return NextStep::from(first).by_action(action.clone()).then(NextStep::from(rest));
-        }
         let member = self.member.find(evidence);
         let mut values = Vec::new();
         if let Some(host) = member.and_then(|m| evidence.known_host(m)) {
@@ -365,7 +360,7 @@ impl Reading {
             values.extend(url.tcp_port().map(|port| ("peer_port", port.to_string())));
         }
         let values = values.iter().map(|(name, value)| (*name, value.as_str())).collect_vec();
-        let mut steps = evidence.installation().steps(self.signal.next, &values);
+        let mut steps = evidence.installation().steps((self.signal.next)(), &values);
         // Only the host of the member that has measured a link can test it.
         if let Some(m) = member.filter(|m| peer.is_some() && !evidence.is_local(m)) {
             steps = steps.on(NamedMember::of(m));

@@ -75,7 +75,7 @@ fn unusual_signals(input: &Evidence<'_>, found: &mut FindingCollector) {
 /// Without a warning, a note is the highest that a signal gets.
 fn needs_action(reading: &Reading, problem: &SignalProblem) -> bool {
     let signal = reading.signal;
-    let has_own_step = signal.action != Some(Action::ShowSignals);
+    let has_own_step = (signal.next)().action() != Some(&Action::ShowSignals);
     problem.severity > Severity::Note
         || reading.is_in_doubt()
         || signal.limits.warning.is_infinite() && has_own_step

@@ -7,9 +7,9 @@ use super::resources::MIB;
 use super::signal::Measure::{Events, Gauge, Latency, Level, Poll, Progress, Rate, Ratio};
 use super::signal::{CounterStart, Limits, ONE, ROW, Scope, Signal, Subject, float};
 
-use crate::advice::change::FixedChange;
-use crate::advice::next_step::{Action, FixedStep};
-use crate::advice::open_files::{FIND_CLIENT, REPAIR_CLIENT};
+use crate::advice::change::{Change, harmless};
+use crate::advice::next_step::{Action, NextStep};
+use crate::advice::open_files::{find_client, repair_client};
 use crate::diagnose::finding::measurement::Unit;
 use crate::diagnose::finding::{Layer, Pane};
 use crate::model::host::clients::ClientOrder;
@@ -20,25 +20,22 @@ use crate::model::metrics::{GrpcMethod, Histogram, MethodStats, NOW};
 use crate::model::units::time_between;
 use crate::model::{ClusterEvidence, MemberView, MetricsSample};
 
-const SLOW_READER: &[FixedStep] =
-    &[FixedStep::shell("look for a client that does not read its events, by its large Send-Q", "ss -tn")
-        .on("its host")];
-const TOP_WRITERS: &[FixedStep] = &[
-    FixedStep::advice("see the top writers"),
-    FixedChange::advice("throttle that client").only_if("if you do not expect these writes"),
-];
+fn slow_reader() -> NextStep {
+    harmless!("look for a client that does not read its events, by its large Send-Q")
+        .by_shell("ss -tn")
+        .on("its host")
+}
+
+fn top_writers() -> NextStep {
+    harmless!("see the top writers")
+        .by_action(Action::ShowWriters)
+        .then(Change::new("throttle that client").only_if("if you do not expect these writes"))
+}
+
 /// These signals are effects. An earlier signal or the log has their cause.
-const EFFECT: Signal = Signal {
-    next: &[FixedStep::advice("compare all signals of the members")],
-    action: Some(Action::ShowSignals),
-    ..ROW
-};
-const WRITE_LOAD: Signal = Signal {
-    layer: Layer::Load,
-    action: Some(Action::ShowWriters),
-    pane: Pane::Clients(ClientOrder::Writes),
-    ..ROW
-};
+const EFFECT: Signal =
+    Signal { next: || harmless!("compare all signals of the members").by_action(Action::ShowSignals), ..ROW };
+const WRITE_LOAD: Signal = Signal { layer: Layer::Load, pane: Pane::Clients(ClientOrder::Writes), ..ROW };
 const LAG: Limits = Limits { note: float(MAX_LAG), warning: float(MAX_LAG), critical: 10_000.0 };
 
 pub(super) static SIGNALS: &[Signal] = &[
@@ -56,7 +53,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         past_text: "{} of the watchers were slow",
         meaning: "etcd reads the events of a slow watcher from the db again and again, and writes wait \
             meanwhile.",
-        next: SLOW_READER,
+        next: slow_reader,
         pane: Pane::Clients(ClientOrder::Unsent),
         ..ROW
     },
@@ -70,7 +67,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "clients write {}",
         past_text: "clients wrote {}",
         meaning: "Each member receives and stores every write.",
-        next: TOP_WRITERS,
+        next: top_writers,
         ..WRITE_LOAD
     },
     Signal {
@@ -84,8 +81,10 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "clients read {}",
         past_text: "clients read {}",
         meaning: "Large responses cost CPU, memory and network.",
-        next: &[FixedChange::advice("make the clients paginate, read less often, or watch fewer keys")
-            .only_if("unless a backup runs")],
+        next: || {
+            Change::new("make the clients paginate, read less often, or watch fewer keys")
+                .only_if("unless a backup runs")
+        },
         pane: Pane::Clients(ClientOrder::Reads),
         ..ROW
     },
@@ -103,8 +102,10 @@ pub(super) static SIGNALS: &[Signal] = &[
         past_text: "clients repeated a slow read of {}",
         meaning: "The largest response of a read that etcd logs as slow again and again. etcd builds each \
             response in memory.",
-        next: &[FixedChange::advice("make the client watch these keys, or paginate and read less often")
-            .only_if("unless it is an export")],
+        next: || {
+            Change::new("make the client watch these keys, or paginate and read less often")
+                .only_if("unless it is an export")
+        },
         cause: Some(Cause::SlowRequests),
         pane: Pane::Clients(ClientOrder::Reads),
         ..ROW
@@ -119,7 +120,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "clients send {} per request",
         past_text: "clients sent {} per request",
         meaning: "Other requests wait behind a large write, and its old values fill the db.",
-        next: TOP_WRITERS,
+        next: top_writers,
         ..WRITE_LOAD
     },
     Signal {
@@ -135,7 +136,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         past_text: "the cluster committed writes at {}",
         can_delay: false,
         meaning: "The new revisions. A Kubernetes node makes one in 10 s. A high rate can be a client in a loop.",
-        next: &[FixedStep::advice("see the top writers")],
+        next: || harmless!("see the top writers").by_action(Action::ShowWriters),
         ..WRITE_LOAD
     },
     Signal {
@@ -171,8 +172,9 @@ pub(super) static SIGNALS: &[Signal] = &[
         compare_from: Some(1_000.0),
         text: "etcd has {} watchers",
         meaning: "Each watcher needs memory, and work for each write to its keys.",
-        next: &[FixedChange::advice("restart one client at a time until it falls")
-            .only_if("if the number keeps growing")],
+        next: || {
+            Change::new("restart one client at a time until it falls").only_if("if the number keeps growing")
+        },
         ..ROW
     },
     Signal {
@@ -185,7 +187,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         compare_from: Some(10_000.0),
         text: "{} watch events are pending",
         meaning: "Events wait in memory until their client reads them.",
-        next: SLOW_READER,
+        next: slow_reader,
         pane: Pane::Clients(ClientOrder::Unsent),
         ..ROW
     },
@@ -202,8 +204,10 @@ pub(super) static SIGNALS: &[Signal] = &[
         past_text: "etcd had {} more leases than at its start",
         meaning: "Granted minus revoked leases since its start. etcd has no metric for their number. The \
             Internals screen counts them.",
-        next: &[FixedChange::advice("let the client reuse one lease, or use a shorter TTL")
-            .only_if("if the number keeps growing")],
+        next: || {
+            Change::new("let the client reuse one lease, or use a shorter TTL")
+                .only_if("if the number keeps growing")
+        },
         ..ROW
     },
     Signal {
@@ -216,10 +220,10 @@ pub(super) static SIGNALS: &[Signal] = &[
         scope: Scope::Cluster,
         text: "the cluster has {} keys",
         meaning: "No compaction removes a key that a client has not deleted.",
-        next: &[FixedStep::etcdtop(
-            "see which keys there are, and whether their client ever deletes them",
-            "keys",
-        )],
+        next: || {
+            harmless!("see which keys there are, and whether their client ever deletes them")
+                .by_etcdtop("keys")
+        },
         ..ROW
     },
     Signal {
@@ -231,7 +235,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         compare_from: Some(1_000.0),
         text: "etcd has {} open files",
         meaning: "Most open files are connections of clients.",
-        next: &[FIND_CLIENT.on("the member's host"), REPAIR_CLIENT],
+        next: || find_client().on("the member's host").then(repair_client()),
         pane: Pane::Clients(ClientOrder::Connections),
         ..ROW
     },
@@ -244,7 +248,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         compare_from: Some(5_000.0),
         text: "etcd has {} goroutines",
         meaning: "Each open request and each stream has one or more.",
-        next: &[FixedStep::advice("look for a client that never closes its streams")],
+        next: || harmless!("look for a client that never closes its streams"),
         ..ROW
     },
     Signal {
@@ -261,7 +265,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         past_text: "the open streams were {} of the limit for one connection",
         meaning: "Requests wait without a free stream. The limit is for one connection, and etcd reports \
             only the sum.",
-        next: &[FixedChange::advice("raise or remove --max-concurrent-streams").only_if("if requests hang")],
+        next: || Change::new("raise or remove --max-concurrent-streams").only_if("if requests hang"),
         settings: &["max-concurrent-streams"],
         ..ROW
     },
@@ -343,8 +347,9 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "etcd has needed a snapshot from the leader {}",
         past_text: "etcd needed a snapshot from the leader {}",
         meaning: "The leader sends a Raft snapshot, which is its whole db, if a member lags too far.",
-        next: &[FixedStep::advice("check its disk, and its link to the leader")
-            .only_if("unless it was stopped or is new")],
+        next: || {
+            harmless!("check its disk, and its link to the leader").only_if("unless it was stopped or is new")
+        },
         ..ROW
     },
     Signal {
@@ -458,7 +463,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         past_text: "{} of the {subject} calls failed",
         meaning: "Calls that end with an error of the server, such as Unavailable, DeadlineExceeded or \
             ResourceExhausted.",
-        next: &[FixedStep::advice("read the error in a client")],
+        next: || harmless!("read the error in a client"),
         pane: Pane::Clients(ClientOrder::Traffic),
         ..ROW
     },
@@ -473,11 +478,12 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "etcd has rejected a write as invalid {}",
         past_text: "etcd rejected a write as invalid {}",
         meaning: "A write is invalid if it is too large, or has too many operations, a wrong key or no user.",
-        next: &[
-            FixedStep::advice("read the error in the client"),
-            FixedChange::advice("split them or raise that limit")
-                .only_if("if its writes exceed --max-request-bytes or --max-txn-ops"),
-        ],
+        next: || {
+            harmless!("read the error in the client").then(
+                Change::new("split them or raise that limit")
+                    .only_if("if its writes exceed --max-request-bytes or --max-txn-ops"),
+            )
+        },
         settings: &["max-request-bytes", "max-txn-ops"],
         can_delay: false,
         pane: Pane::Clients(ClientOrder::Writes),

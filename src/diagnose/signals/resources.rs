@@ -8,9 +8,9 @@ use super::names;
 use super::signal::Measure::{Events, Gauge, Latency, Level, Poll, Rate};
 use super::signal::{Limits, ONE, ROW, Scope, Signal, Subject, float};
 use super::thresholds::{COMMIT, FSYNC, RTT};
-use crate::advice::change::FixedChange;
-use crate::advice::next_step::FixedStep;
-use crate::advice::open_files::{FIND_CLIENT, RAISE_LIMIT, REPAIR_CLIENT};
+use crate::advice::change::{Change, harmless};
+use crate::advice::next_step::NextStep;
+use crate::advice::open_files::{find_client, raise_limit, repair_client};
 use crate::diagnose::finding::measurement::{Direction, Unit};
 use crate::diagnose::finding::{Layer, Pane};
 use crate::model::host::clients::ClientOrder;
@@ -23,27 +23,34 @@ use crate::model::units::time_between;
 use crate::model::{ClusterEvidence, MemberId, MemberView, MetricsSample};
 
 pub(super) const MIB: f64 = 1024.0 * 1024.0;
-pub(in crate::diagnose) const SLOW_DISK: &[FixedStep] =
-    &[FixedChange::advice("give etcd a dedicated SSD").only_if("if the disk stays slow without other load")];
-const BUSY_CLIENTS: &[FixedStep] = &[
-    FixedStep::advice("compare the busiest calls with the load that you expect"),
-    FixedChange::advice("make their clients send fewer").only_if("if the calls are too many"),
-    FixedChange::advice("give etcd more cores").only_if("if the load is normal and requests are slow"),
-];
-const TEST_LINK: FixedStep =
-    FixedStep::shell("measure the latency and the packet loss to the peer", "ping -c 20 {peer_host}");
-const MORE_MEMORY: &[FixedStep] = &[
-    FixedStep::advice("wait: they stay in the Raft log for thousands of writes")
-        .only_if("if clients have written large values"),
-    FixedStep::advice("compare the slow watchers and the bytes that clients read")
-        .only_if("if it keeps growing"),
-];
+pub(in crate::diagnose) fn slow_disk() -> NextStep {
+    Change::new("give etcd a dedicated SSD").only_if("if the disk stays slow without other load")
+}
+
+fn busy_clients() -> NextStep {
+    harmless!("compare the busiest calls with the load that you expect")
+        .then(Change::new("make their clients send fewer").only_if("if the calls are too many"))
+        .then(Change::new("give etcd more cores").only_if("if the load is normal and requests are slow"))
+}
+
+fn test_link() -> NextStep {
+    harmless!("measure the latency and the packet loss to the peer").by_shell("ping -c 20 {peer_host}")
+}
+
+fn more_memory() -> NextStep {
+    harmless!("wait: they stay in the Raft log for thousands of writes")
+        .only_if("if clients have written large values")
+        .then(
+            harmless!("compare the slow watchers and the bytes that clients read")
+                .only_if("if it keeps growing"),
+        )
+}
 
 const WAL_FSYNC: Signal = Signal {
     problem: "slow disk",
     layer: Layer::Disk,
     source: "etcd_disk_wal_fsync_duration_seconds",
-    next: SLOW_DISK,
+    next: slow_disk,
     cause: Some(Cause::SlowDisk),
     ..ROW
 };
@@ -58,8 +65,11 @@ pub(super) static SIGNALS: &[Signal] = &[
         stall: Some(1.0),
         text: "the process is suspended",
         meaning: "A process that got SIGSTOP accepts connections, and answers nothing.",
-        next: &[FixedChange::shell("continue the process", "kill -CONT {pid}")
-            .only_if("unless that is on purpose")],
+        next: || {
+            Change::new("continue the process")
+                .by_shell("kill -CONT {pid}")
+                .only_if("unless that is on purpose")
+        },
         ..FROM_PROC
     },
     Signal {
@@ -90,8 +100,10 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "etcd has started {}",
         past_text: "etcd started {}",
         meaning: "The clients of a member lose their connections at each restart.",
-        next: &[FixedStep::advice("look for a crash, a probe or a watchdog in its log")
-            .only_if("if you have not restarted it")],
+        next: || {
+            harmless!("look for a crash, a probe or a watchdog in its log")
+                .only_if("if you have not restarted it")
+        },
         can_delay: false,
         ..ROW
     },
@@ -107,7 +119,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         past_text: "open files were at {} of the limit",
         meaning: "Each client connection needs a file descriptor. At the limit (RLIMIT_NOFILE), etcd \
             accepts no connection.",
-        next: &[FIND_CLIENT.on("the member's host"), REPAIR_CLIENT, RAISE_LIMIT],
+        next: || find_client().on("the member's host").then(repair_client()).then(raise_limit()),
         cause: Some(Cause::TooFewFiles),
         pane: Pane::Clients(ClientOrder::Connections),
         ..ROW
@@ -127,7 +139,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         past_text: "CPU was throttled in {} of the periods",
         meaning: "CFS throttling (nr_throttled in cpu.stat) pauses etcd at its CPU limit. That also raises \
             its disk and network latencies.",
-        next: &[FixedChange::advice("raise or remove the CPU limit of etcd").measured()],
+        next: || Change::new("raise or remove the CPU limit of etcd").measured(),
         settings: &[CPU_LIMIT],
         ..ROW
     },
@@ -188,7 +200,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         stall: Some(1.0),
         text: "etcd has logged an fsync of {}",
         meaning: "etcd logs each fsync above 1 s, also while it answers no scrape.",
-        next: SLOW_DISK,
+        next: slow_disk,
         cause: Some(Cause::SlowDisk),
         ..ROW
     },
@@ -206,7 +218,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "a backend commit takes {}",
         past_text: "a backend commit took {}",
         meaning: "etcd applies nothing while it writes its changes into the db.",
-        next: SLOW_DISK,
+        next: slow_disk,
         resource: Some(Resource::Disk),
         ..ROW
     },
@@ -258,15 +270,15 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "{} of the inodes of the disk are in use",
         past_text: "{} of the inodes of the disk were in use",
         meaning: "Without a free inode, etcd cannot create its next WAL file, and exits.",
-        next: &[
-            FixedStep::shell(
-                "find the directories with the most files",
-                "du --inodes -x -d 3 \"$(stat -c %m {data_dir})\" | sort -n | tail",
-            )
-            .on("its host"),
-            FixedChange::advice("delete some, but none in etcd's data directory")
-                .only_if("if you do not need their files"),
-        ],
+        next: || {
+            harmless!("find the directories with the most files")
+                .by_shell("du --inodes -x -d 3 \"$(stat -c %m {data_dir})\" | sort -n | tail")
+                .on("its host")
+                .then(
+                    Change::new("delete some, but none in etcd's data directory")
+                        .only_if("if you do not need their files"),
+                )
+        },
         can_delay: false,
         ..ROW
     },
@@ -283,7 +295,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         past_text: "etcd used {} of its cores",
         meaning: "Requests wait when etcd uses all of its cores.",
         settings: &["GOMAXPROCS", CPU_LIMIT],
-        next: BUSY_CLIENTS,
+        next: busy_clients,
         pane: Pane::Clients(ClientOrder::Traffic),
         ..ROW
     },
@@ -300,7 +312,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "etcd uses {}",
         past_text: "etcd used {}",
         meaning: "Logins, large reads and many watchers cost the most.",
-        next: BUSY_CLIENTS,
+        next: busy_clients,
         pane: Pane::Clients(ClientOrder::Traffic),
         ..ROW
     },
@@ -316,7 +328,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "CPU steal time is {}",
         past_text: "CPU steal time was {}",
         meaning: "The hypervisor gives this time to other machines.",
-        next: &[FixedChange::advice("give its virtual machine dedicated CPUs").measured()],
+        next: || Change::new("give its virtual machine dedicated CPUs").measured(),
         ..FROM_PROC
     },
     Signal {
@@ -331,7 +343,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "etcd waits for a CPU {} of the time",
         past_text: "etcd waited for a CPU {} of the time",
         meaning: "etcd is ready to run, and gets no core.",
-        next: &[FixedChange::advice("move work off its host, or add CPUs").only_if("if the CPUs stay busy")],
+        next: || Change::new("move work off its host, or add CPUs").only_if("if the CPUs stay busy"),
         ..FROM_PROC
     },
     Signal {
@@ -349,10 +361,11 @@ pub(super) static SIGNALS: &[Signal] = &[
         past_text: "etcd used {} of the memory available to it",
         meaning: "The limit is that of its cgroup, or the RAM of the host. Near it, reads miss the page \
             cache. At the limit, etcd is OOM-killed.",
-        next: &[
-            FixedChange::advice("raise its memory limit, or give the host more memory").measured(),
-            FixedStep::advice("look for slow watchers and large ranges"),
-        ],
+        next: || {
+            Change::new("raise its memory limit, or give the host more memory")
+                .measured()
+                .then(harmless!("look for slow watchers and large ranges"))
+        },
         settings: &[MEMORY_LIMIT, "GOMEMLIMIT"],
         ..ROW
     },
@@ -367,11 +380,15 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "{} of the memory of etcd are in swap",
         past_text: "{} of the memory of etcd were in swap",
         meaning: "etcd waits for the disk when it needs this memory.",
-        next: &[
-            FixedStep::shell("see whether the host reads from swap now (si)", "vmstat 1 10").on("its host"),
-            FixedChange::advice("give etcd more memory, then turn off swap on its host")
-                .only_if("if it does"),
-        ],
+        next: || {
+            harmless!("see whether the host reads from swap now (si)")
+                .by_shell("vmstat 1 10")
+                .on("its host")
+                .then(
+                    Change::new("give etcd more memory, then turn off swap on its host")
+                        .only_if("if it does"),
+                )
+        },
         ..FROM_PROC
     },
     Signal {
@@ -386,7 +403,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "etcd uses {} of memory",
         meaning: "etcd maps its db, and has an index of all keys. The Raft log, slow watchers and large \
             ranges need more.",
-        next: MORE_MEMORY,
+        next: more_memory,
         ..ROW
     },
     Signal {
@@ -403,7 +420,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         meaning: "The resident memory beyond three times the db size. The Raft log keeps thousands of \
             writes in \
             memory, also after a defragmentation.",
-        next: MORE_MEMORY,
+        next: more_memory,
         can_delay: false,
         ..ROW
     },
@@ -420,11 +437,12 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "connections {subject} have broken {}",
         past_text: "connections {subject} broke {}",
         meaning: "A member loses its peer when no message arrives for 5 s.",
-        next: &[
-            TEST_LINK,
-            FixedStep::advice("check each firewall or proxy between them")
-                .only_if("if neither member has restarted or stalled"),
-        ],
+        next: || {
+            test_link().then(
+                harmless!("check each firewall or proxy between them")
+                    .only_if("if neither member has restarted or stalled"),
+            )
+        },
         cause: Some(Cause::PeerUnreachable),
         ..ROW
     },
@@ -441,10 +459,11 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "messages {subject} fail at {}",
         past_text: "messages {subject} failed at {}",
         meaning: "Both members run, but Raft messages do not reach the peer URL.",
-        next: &[
-            FixedStep::shell("test the peer port of the other member", "nc -zv -w 3 {peer_host} {peer_port}"),
-            FixedStep::advice("read the errors in the logs of both members").only_if("if it connects"),
-        ],
+        next: || {
+            harmless!("test the peer port of the other member")
+                .by_shell("nc -zv -w 3 {peer_host} {peer_port}")
+                .then(harmless!("read the errors in the logs of both members").only_if("if it connects"))
+        },
         cause: Some(Cause::PeerUnreachable),
         ..ROW
     },
@@ -461,10 +480,9 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "a round trip {subject} takes {}",
         past_text: "a round trip {subject} took {}",
         meaning: "Every write waits for the round trip from the leader to the nearest majority.",
-        next: &[
-            TEST_LINK,
-            FixedStep::advice("check the CPU of both members").only_if("if the network is fast"),
-        ],
+        next: || {
+            test_link().then(harmless!("check the CPU of both members").only_if("if the network is fast"))
+        },
         cause: Some(Cause::SlowNetwork),
         ..ROW
     },
@@ -481,9 +499,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "a snapshot transfer has failed {}",
         past_text: "a snapshot transfer failed {}",
         meaning: "A member that lags too far gets a Raft snapshot, which is the whole db of the leader.",
-        next: &[FixedStep::advice(
-            "check the link between the members, and the free disk space of the receiver",
-        )],
+        next: || harmless!("check the link between the members, and the free disk space of the receiver"),
         cause: Some(Cause::SnapshotTransfer),
         ..ROW
     },
@@ -499,7 +515,7 @@ pub(super) static SIGNALS: &[Signal] = &[
         text: "clock skew is {bound}",
         past_text: "clock skew was {}",
         meaning: "Each host checks certificates and auth tokens with its own clock.",
-        next: &[FixedChange::advice("synchronize the clocks with NTP").measured()],
+        next: || Change::new("synchronize the clocks with NTP").measured(),
         cause: Some(Cause::ClockDrift),
         can_delay: false,
         ..ROW

@@ -1,7 +1,7 @@
 //! A row of the table of signals.
 
 use super::thresholds::LatencyThresholds;
-use crate::advice::next_step::{Action, FixedStep};
+use crate::advice::next_step::NextStep;
 use crate::diagnose::finding::measurement::{Direction, Unit};
 use crate::diagnose::finding::{Layer, Pane};
 use crate::model::host::usage::Resource;
@@ -52,9 +52,7 @@ pub struct Signal {
     pub past_text: &'static str,
     pub meaning: &'static str,
     /// `{pid}` is the process of the member. `{peer_host}` and `{peer_port}` are from the URL of the peer.
-    pub next: &'static [FixedStep],
-    /// It does the first step of `next`.
-    pub(crate) action: Option<Action>,
+    pub next: fn() -> NextStep,
     /// The cause under which the same problem appears in the log of etcd.
     pub cause: Option<Cause>,
     /// A finding shows their values and files, and those of its cause.
@@ -88,8 +86,7 @@ pub(crate) const ROW: Signal = Signal {
     text: "",
     past_text: "",
     meaning: "",
-    next: &[],
-    action: None,
+    next: NextStep::default,
     cause: None,
     settings: &[],
     pane: Pane::Signals,

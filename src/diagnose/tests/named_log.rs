@@ -47,7 +47,7 @@ fn line(second: i64, level: &str, message: &str, error: &str) -> String {
 }
 
 #[test]
-fn no_step_is_measured() {
+fn only_a_certain_cause_leads_to_a_change_without_a_condition() {
     let paths = std::fs::read_dir(SAMPLES).unwrap().map(|entry| entry.unwrap().path());
     let mut logs = paths.filter(|path| !path.ends_with("README.md")).map(|path| read(&path)).collect_vec();
     for cause in Cause::iter() {
@@ -62,8 +62,12 @@ fn no_step_is_measured() {
     let mut wrong = Vec::new();
     for (log, kind) in logs.iter().cartesian_product(InstallationKind::iter()) {
         for f in judge_as(kind, log.clone()) {
-            let steps = f.next.steps().iter();
-            let claims = steps.filter(|step| matches!(step.basis, Basis::Measured | Basis::Missing));
+            // NOSPACE ends k3s, and only a larger quota lets it run again.
+            let is_full_k3s = f.cause == Some(Cause::QuotaFull) && kind == InstallationKind::K3s;
+            if is_full_k3s || f.cause.is_some_and(|cause| cause.row().is_certain) {
+                continue;
+            }
+            let claims = f.next.steps().iter().filter(|step| step.basis == Basis::Measured);
             wrong.extend(claims.map(|step| format!("{:?}: {}", f.cause, step.text)));
         }
     }

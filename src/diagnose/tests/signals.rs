@@ -11,7 +11,7 @@ use itertools::Itertools;
 
 use super::history::{always, at, found, history_of, ms, severities};
 use super::log::{group, log};
-use crate::advice::next_step::{Action, Basis, NextStep};
+use crate::advice::next_step::{Action, Basis};
 use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::readings::{Aggregate, Reading, ReadingCache, read_signals};
 use crate::diagnose::signals::all_signals;
@@ -102,8 +102,8 @@ fn rows_are_in_order_and_each_that_can_be_unusual_has_its_texts() {
         all_signals().filter(|signal| !signal.describe_limits().is_empty() || signal.stall.is_some())
     {
         assert_eq!(signal.past_text.is_empty(), signal.limits.note.is_infinite(), "{}", signal.name);
-        assert!(!signal.text.is_empty() && !signal.next.is_empty(), "{}", signal.name);
-        NextStep::from(signal.next).assert_short_steps();
+        assert!(!signal.text.is_empty() && !(signal.next)().steps().is_empty(), "{}", signal.name);
+        (signal.next)().assert_short_steps();
     }
 }
 
@@ -524,8 +524,8 @@ fn note_that_names_a_program_is_the_possible_cause_of_slow_requests() {
 /// Old pages in swap, a normal load, an import and an export look like the causes of these signals.
 #[test]
 fn only_a_signal_that_is_its_own_cause_has_a_change_without_a_condition() {
-    let measured = all_signals()
-        .filter(|signal| NextStep::from(signal.next).steps().iter().any(|s| s.basis == Basis::Measured));
+    let measured =
+        all_signals().filter(|signal| (signal.next)().steps().iter().any(|s| s.basis == Basis::Measured));
     let names = measured.map(|signal| signal.name).collect_vec();
     assert_eq!(names, ["cpu_limit", "cpu_steal", "memory_limit", "clock"]);
 }

@@ -32,7 +32,7 @@ mod logged_error;
 mod no_process;
 mod start;
 
-use super::start_advice::{DIAGNOSE_AGAIN, describe_setting_files, settings_in_error};
+use super::start_advice::{describe_setting_files, diagnose_again, settings_in_error};
 use crate::advice::change::{Change, harmless};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::{Finding, Layer, MemberKey, OutageRole, Pane, RuleId};
@@ -212,7 +212,7 @@ fn is_known_not_to_run(view: &ClusterEvidence, etcd: &LocalEtcd) -> bool {
 
 fn hung_file(etcd: &LocalEtcd) -> Option<LocalCause> {
     let file = etcd.obstacles.hung_file.as_ref()?;
-    let next = Change::new("repair that mount, or the server behind it").measured().then(DIAGNOSE_AGAIN);
+    let next = Change::new("repair that mount, or the server behind it").measured().then(diagnose_again());
     Some(LocalCause::new(format!("is down, and it needs {file}"), next))
 }
 

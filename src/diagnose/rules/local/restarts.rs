@@ -309,7 +309,7 @@ impl JudgedLog<'_> {
             return (format!("is OOM-killed repeatedly{limit}"), more_memory_advice());
         }
         let installation = self.installation();
-        let find_stopper = installation.steps(installation.row().find_stopper, &[]);
+        let find_stopper = installation.steps((installation.row().find_stopper)(), &[]);
         if !last.is_ready {
             return ("restarts repeatedly before it is ready".into(), find_stopper);
         }

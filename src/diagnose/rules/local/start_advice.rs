@@ -11,7 +11,7 @@ use std::path::Path;
 use itertools::Itertools;
 
 use crate::advice::change::{Change, harmless};
-use crate::advice::next_step::{FixedStep, Means, NextStep};
+use crate::advice::next_step::{Means, NextStep};
 use crate::model::endpoint::Address;
 use crate::model::host::full_disk::FullDisk;
 use crate::model::host::local_etcd::{DeniedFile, LocalEtcd};
@@ -20,7 +20,9 @@ use crate::model::log::{Cause, LogError};
 use crate::model::text::quoted_path;
 use crate::model::{ClusterView, Endpoint, Sentence, UntrustedText, sentence};
 
-pub const DIAGNOSE_AGAIN: &[FixedStep] = &[FixedStep::etcdtop("diagnose again", "diagnose")];
+pub fn diagnose_again() -> NextStep {
+    harmless!("diagnose again").by_etcdtop("diagnose")
+}
 
 /// Returns whether `file` explains a logged error.
 pub fn is_about_denied_file(error: &LogError, file: &DeniedFile) -> bool {
@@ -88,7 +90,7 @@ pub fn advise_on_measured_error(etcd: &LocalEtcd, cause: Cause) -> NextStep {
 pub fn advise_on_untested_error(etcd: &LocalEtcd, error: &LogError) -> Option<NextStep> {
     let general = error.advice(&etcd.installation)?;
     Some(match error.known? {
-        Cause::QuotaFull => etcd.installation.no_space_exit_advice().map_or(general, Change::by_etcd_error),
+        Cause::QuotaFull => etcd.installation.no_space_exit_advice().map_or(general, Change::measured),
         Cause::NoPermission if etcd.obstacles.has_selinux => general
             .then(harmless!("look for a denial by SELinux").by_shell("ausearch -m avc -c etcd"))
             .then(Change::new("correct the label of that file").only_if("if there is one")),

@@ -13,8 +13,7 @@
 use itertools::Itertools;
 
 use crate::advice::change::harmless;
-use crate::advice::next_step::NextStep;
-use crate::advice::open_files::{FIND_CLIENT, RAISE_LIMIT, REPAIR_CLIENT};
+use crate::advice::open_files::{find_client, raise_limit, repair_client};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::{Layer, MemberKey, Pane};
 use crate::diagnose::rules::rule::{FindingCollector, details};
@@ -72,9 +71,8 @@ impl<'a> FileShortage<'a> {
             place.clone(),
             Part::members(self.hung.iter().copied())
         );
-        let repairs = evidence.installation().steps([REPAIR_CLIENT, RAISE_LIMIT].as_slice(), &[]);
-        let mut next =
-            NextStep::from([FIND_CLIENT].as_slice()).on(sentence!("the host of {}", full[0])).then(repairs);
+        let repairs = evidence.installation().steps(repair_client().then(raise_limit()), &[]);
+        let mut next = find_client().on(sentence!("the host of {}", full[0])).then(repairs);
         if !unmeasured.is_empty() {
             next = next.then(harmless!("check the open files of {} too", &unmeasured));
         }

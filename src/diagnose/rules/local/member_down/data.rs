@@ -21,7 +21,7 @@ use crate::diagnose::repair::{
     advise_revert, check_new_cluster, choose_repair, describe_cause, repair_evidence,
 };
 use crate::diagnose::rules::data::split;
-use crate::diagnose::rules::local::start_advice::{DIAGNOSE_AGAIN, ask_other_hosts};
+use crate::diagnose::rules::local::start_advice::{ask_other_hosts, diagnose_again};
 use crate::model::host::local_etcd::{InterruptedRestore, LocalEtcd};
 use crate::model::host::repair::{DataOrigin, OwnSetup, RepairEvidence};
 use crate::model::log::Cause;
@@ -175,7 +175,7 @@ fn advise_without_comparison(view: &ClusterEvidence, etcd: &LocalEtcd) -> NextSt
         && let Some(m) = view.row_of(etcd)
         && m.listed
     {
-        return advise_on_uncompared_member(view, m).after(stop.by_etcd_error());
+        return advise_on_uncompared_member(view, m).after(stop.measured());
     }
 
     // The data is inside a container, where etcdtop cannot read it.
@@ -186,7 +186,7 @@ fn advise_without_comparison(view: &ClusterEvidence, etcd: &LocalEtcd) -> NextSt
         return Change::new("do the next steps for each member: etcdtop can compare only data in volumes")
             .then(move_to_volume)
             .continue_only_if(WITHOUT_QUORUM)
-            .then(DIAGNOSE_AGAIN);
+            .then(diagnose_again());
     }
 
     // Only the newest transaction of the db is damaged.

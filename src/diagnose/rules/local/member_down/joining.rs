@@ -20,7 +20,7 @@ use super::cause::LocalCause;
 use super::logged_error::explain_error;
 use super::start::then_start;
 use crate::advice::change::{Change, harmless};
-use crate::diagnose::rules::local::start_advice::DIAGNOSE_AGAIN;
+use crate::diagnose::rules::local::start_advice::diagnose_again;
 use crate::diagnose::rules::network::peer_ports::{has_certificate_cause, has_unknown_name};
 use crate::diagnose::rules::settings::configured::is_served;
 use crate::diagnose::rules::settings::{identity, tls};
@@ -55,7 +55,7 @@ fn listens_at_former_url(etcd: &LocalEtcd) -> bool {
 }
 
 fn pending_restart(etcd: &LocalEtcd) -> LocalCause {
-    let mut next = Change::new("restart it").only_if("if you want the new settings").then(DIAGNOSE_AGAIN);
+    let mut next = Change::new("restart it").only_if("if you want the new settings").then(diagnose_again());
     // With another directory, a restart could start an empty cluster.
     if etcd.settings.pending.iter().any(|name| name.ends_with("-dir")) {
         next = next.after(harmless!("check that its new directory has the data that you want"));

@@ -8,7 +8,7 @@ use crate::advice::change::{Change, harmless};
 use crate::advice::installation::Procedure;
 use crate::advice::next_step::{Means, NextStep};
 use crate::diagnose::repair::advise_on_unknown_cluster;
-use crate::diagnose::rules::local::start_advice::{DIAGNOSE_AGAIN, advise_on_untested_error};
+use crate::diagnose::rules::local::start_advice::{advise_on_untested_error, diagnose_again};
 use crate::diagnose::rules::settings::proxy;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::log::{Cause, LogError};
@@ -36,7 +36,7 @@ pub(super) fn explain_error(
     };
     if let Some((text, next)) = describe_proxy(view, etcd, error) {
         let text = format!("{symptom}: it {text}");
-        return LocalCause::new(text, next.then(DIAGNOSE_AGAIN))
+        return LocalCause::new(text, next.then(diagnose_again()))
             .with_quote(error)
             .with_known(Cause::PeerProxy);
     }
