@@ -1,6 +1,7 @@
 //! Installs the files of `make dist` on systems without a compiler, uses a TLS cluster by its DNS name, and removes them.
 
 use std::fs;
+use std::process::Command;
 
 use serde_json::Value;
 
@@ -214,6 +215,19 @@ fn arm64_program_works_under_qemu() {
     let system = System::with_busybox("cp /tools/qemu-user-static/root/usr/bin/qemu-aarch64-static .");
     system.run(&format!("tar -xzf /packages/etcdtop-{VERSION}-aarch64-unknown-linux-gnu.tar.gz -C /tmp"));
     system.use_cluster("/qemu-aarch64-static /tmp/etcdtop-*/etcdtop");
+}
+
+/// It builds the last commit. `PROTOC` names a program that fails, because this machine may have protoc.
+#[test]
+#[ignore = "make test-dist: a second build"]
+fn install_from_a_git_url_needs_no_protoc() {
+    let root = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let url = format!("file://{}", env!("CARGO_MANIFEST_DIR"));
+    let mut install = Command::new(env!("CARGO"));
+    install.args(["install", "--quiet", "--locked", "--debug", "--git", &url, "etcdtop", "--root"]);
+    assert!(install.arg(root.path()).env("PROTOC", "false").status().unwrap().success());
+    let version = Command::new(root.path().join("bin/etcdtop")).arg("--version").output().unwrap();
+    assert!(String::from_utf8(version.stdout).unwrap().contains(VERSION));
 }
 
 #[test]

@@ -56,8 +56,12 @@ async fn wait_for_cluster_version(cluster: &TestCluster) {
 
 /// Runs `upgrade-check`, and returns its findings.
 async fn findings(job: &JobHost, to: &str) -> Vec<Value> {
-    let report =
-        crate::common::run::json(&job.run(&["upgrade-check", "--to", to, TIMEOUT, "-o", "json"]).await);
+    findings_with(job, &["--to", to]).await
+}
+
+async fn findings_with(job: &JobHost, flags: &[&str]) -> Vec<Value> {
+    let arguments = [&["upgrade-check", TIMEOUT, "-o", "json"], flags].concat();
+    let report = crate::common::run::json(&job.run(&arguments).await);
     let checks = report["checks"].as_array().unwrap();
     checks.iter().flat_map(|check| check["findings"].as_array().unwrap()).cloned().collect()
 }
@@ -244,8 +248,9 @@ async fn authentication_on_3_4_is_a_warning() {
     cluster.etcdctl(&["user", "add", "root:secret"]);
     cluster.etcdctl(&["user", "grant-role", "root", "root"]);
     cluster.etcdctl(&["auth", "enable"]);
-    let output = job.run(&["upgrade-check", TIMEOUT, "--user=root:secret"]).await;
-    assert!(output.out.contains("authentication is on, and etcd does not support"), "{}", output.all());
+    let found = findings_with(&job, &["--user=root:secret"]).await;
+    let finding = found.iter().find(|f| f["name"] == "auth_from_3_4");
+    assert!(finding.is_some_and(|f| f["severity"] == "warning"), "{found:?}");
 }
 
 /// "Go back" in the runbook has this case and the next.

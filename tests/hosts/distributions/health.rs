@@ -153,5 +153,5 @@ fn metrics_of_openshift_are_read_at_its_http_port() {
     let host = &cluster.hosts[0];
     assert_eq!(host.try_run("etcdtop diagnose --for 0s -o json").json()["installation"], "openshift");
     let out = host.try_run("etcdtop diagnose --for 0s").out;
-    assert!(!out.contains("no /metrics") && !out.contains("/metrics of"), "{out}");
+    assert!(!out.contains("no /metrics") && !out.contains("metrics of"), "{out}");
 }

@@ -76,26 +76,51 @@ fn worst_finding_of_each_recorded_state_is_on_the_screen_with_its_first_step() {
     assert!(checked > 50, "{checked}");
 }
 
+/// Returns each text in `value`, with the path of its field.
+fn texts_in(value: &Value, path: &str) -> Vec<(String, String)> {
+    match value {
+        Value::String(text) => vec![(path.into(), text.clone())],
+        Value::Array(items) => items.iter().flat_map(|item| texts_in(item, path)).collect(),
+        Value::Object(fields) => {
+            fields.iter().flat_map(|(name, field)| texts_in(field, &format!("{path}.{name}"))).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn is_only_in_json(path: &str, text: &str) -> bool {
+    // The text report has its own form of times, ids, keys and the names of enums.
+    let ends = [".at", "_at", ".since", "_id", "_accuracy", ".unit", ".stage", ".key", ".verdict"];
+    // `next` repeats the steps. An ended finding is one row, and a host of another member has none.
+    let paths = [
+        ".findings.next",
+        ".findings.explains",
+        ".signals.name",
+        ".ended_findings.name",
+        ".ended_findings.meaning",
+        ".hosts.blind_spot",
+    ];
+    text == "unknown" || paths.contains(&path) || ends.iter().any(|end| path.ends_with(end))
+}
+
 #[test]
-fn explain_has_each_fact_of_the_json_for_each_recorded_state() {
+fn explain_has_each_sentence_and_command_of_the_json_for_each_recorded_state() {
     let keys = Keymap::default();
+    let (mut checked, mut missing) = (Vec::new(), Vec::new());
     for file in recorded_states() {
         let report = report(&keys, &recorded_views(&file));
-        let text = report.text(true, None).render(StreamStyle::default()).to_lowercase();
-        let json = serde_json::to_value(report.json()).unwrap();
-        let list = |value: &Value| value.as_array().unwrap().clone();
-        let mut facts = vec![json["reason"].clone()];
-        facts.extend(list(&json["recent"]).iter().map(|event| event["text"].clone()));
-        for f in list(&json["findings"]) {
-            facts.extend(["name", "line", "meaning"].map(|field| f[field].clone()));
-            facts.extend(list(&f["clues"]).into_iter().chain(list(&f["evidence"])));
-            for step in list(&f["steps"]) {
-                facts.extend([step["text"].clone(), step["command"].clone()]);
+        let normalize = |text: &str| text.to_lowercase().replace('_', " ");
+        let text = normalize(&report.text(true, None).render(StreamStyle::default()));
+        for (path, fact) in texts_in(&serde_json::to_value(report.json()).unwrap(), "") {
+            if !is_only_in_json(&path, &fact) && !text.contains(&normalize(&fact)) {
+                missing.push((path.clone(), format!("{}: {fact}", file.display())));
             }
+            checked.push(path);
         }
-        for fact in facts.iter().filter_map(Value::as_str) {
-            assert!(text.contains(&fact.to_lowercase()), "{} lacks {fact:?}:\n{text}", file.display());
-        }
+    }
+    assert_eq!(missing.iter().unique_by(|(path, _)| path).collect_vec(), Vec::<&(String, String)>::new());
+    for path in [".reason", ".recent.text", ".findings.clues", ".findings.steps.command"] {
+        assert!(checked.iter().any(|found| found == path), "no state has {path}");
     }
 }
 
