@@ -4,10 +4,11 @@ use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::Path;
 
+use procfs_core::FromReadSI;
 use procfs_core::net::{TcpNetEntries, TcpState};
-use procfs_core::{ExplicitSystemInfo, FromReadSI};
 
 use super::files::{HostFiles, read_text};
+use super::process::procfs::SYSTEM;
 use crate::os::files;
 
 pub(super) struct TcpSocket {
@@ -38,10 +39,7 @@ pub(super) fn is_conflict(a: SocketAddr, b: SocketAddr) -> bool {
 
 pub(super) fn parse_sockets(table: &str) -> Vec<TcpSocket> {
     // The parser of this table uses only the byte order.
-    let is_little_endian = cfg!(target_endian = "little");
-    let system =
-        ExplicitSystemInfo { boot_time_secs: 0, ticks_per_second: 0, page_size: 0, is_little_endian };
-    let entries = TcpNetEntries::from_read(table.as_bytes(), &system);
+    let entries = TcpNetEntries::from_read(table.as_bytes(), &SYSTEM);
     let entries = entries.into_iter().flat_map(|entries| entries.0);
     entries
         // A socket that is half closed still has an inode, and still receives. A connection that the server

@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::procfs::number_after;
+use procfs_core::KernelStats;
+
+use super::procfs::{number_after, read_kernel_stats};
 use crate::host::files::{entries, read_process_file, read_text};
 use crate::model::host::CpuWait;
 
@@ -18,13 +20,13 @@ pub(super) struct CpuTicks {
 }
 
 impl CpuTicks {
-    /// `stat` is the text of `/proc/stat`.
-    pub fn parse(stat: &str) -> Option<Self> {
-        let ticks: Vec<u64> = stat.split_whitespace().skip(1).take(8).map_while(|n| n.parse().ok()).collect();
-        let &[_, _, _, idle, io_wait, _, _, stolen] = &ticks[..] else { return None };
-        let core_count = stat.lines().skip(1).take_while(|line| line.starts_with("cpu")).count();
-        let total = ticks.iter().sum();
-        Some(Self { core_count: core_count.try_into().ok()?, total, idle: idle + io_wait, stolen })
+    /// `proc` is the directory `/proc`.
+    pub fn read(proc: &Path) -> Option<Self> {
+        let KernelStats { total: all, cpu_time, .. } = read_kernel_stats(proc)?;
+        let (idle, stolen) = (all.idle + all.iowait?, all.steal?);
+        // `user` and `nice` include the time of guests.
+        let total = all.user + all.nice + all.system + all.irq? + all.softirq? + idle + stolen;
+        Some(Self { core_count: cpu_time.len().try_into().ok()?, total, idle, stolen })
     }
 
     /// Returns the share of the time in which the CPUs were not idle.
@@ -86,6 +88,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn ticks_of_each_kernel_count_guests_once() {
+        let proc = tempfile::tempdir().unwrap();
+        // Linux 2.6.24 and 2.6.33 have each added a field for guests.
+        for added in ["", " 256", " 256 512", " 256 512 1024"] {
+            let ticks = format!("1 2 4 8 16 32 64 128{added}");
+            let rest = "intr 5 0 1\nctxt 1\nbtime 2\nprocesses 3\nsoftirq 1 2\nunknown line\n";
+            fs::write(proc.path().join("stat"), format!("cpu  {ticks}\ncpu0 {ticks}\ncpu3 {ticks}\n{rest}"))
+                .unwrap();
+            let CpuTicks { core_count, total, idle, stolen } = CpuTicks::read(proc.path()).unwrap();
+            assert_eq!((core_count, total, idle, stolen), (2, 255, 24, 128));
+        }
+    }
+
+    #[test]
     fn shares_come_from_two_readings() {
         let root = tempfile::tempdir().unwrap();
         let read = |n: u64| {
@@ -98,7 +114,7 @@ mod tests {
                 fs::create_dir_all(file.parent().unwrap()).unwrap();
                 fs::write(file, text).unwrap();
             }
-            let host = CpuTicks::parse(&format!("cpu  {} 0 0 0 0 0 0 {n} {n} 0\ncpu0 1 1\n", n * 9));
+            let host = Some(CpuTicks { core_count: 1, total: n * 10, idle: 0, stolen: n });
             CpuCounters::read(&root.path().join("7"), &[(root.path().join("group"), 0.5)], host)
         };
         let wait = read(2).since(&read(1), Duration::from_secs(1));

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use itertools::Itertools;
+use procfs_core::DiskStat;
 
 use crate::host::files::{HostFiles, entries, file_name, read_text};
 use crate::model::host::DiskDevice;
@@ -58,17 +59,14 @@ pub(super) struct DiskCounters {
 }
 
 impl DiskCounters {
-    /// `words` are those after the name of the disk.
-    fn parse<'a>(words: impl Iterator<Item = &'a str>) -> Option<Self> {
-        let fields: Vec<u64> = words.map_while(|field| field.parse().ok()).collect();
-        let &[_, _, read, _, writes, _, written, write_ms, _, busy_ms, ..] = &fields[..] else { return None };
-        Some(Self {
-            bytes_read: read.saturating_mul(SECTOR),
-            bytes_written: written.saturating_mul(SECTOR),
-            writes,
-            write_time: Duration::from_millis(write_ms),
-            busy_time: Duration::from_millis(busy_ms),
-        })
+    const fn new(disk: &DiskStat) -> Self {
+        Self {
+            bytes_read: disk.sectors_read.saturating_mul(SECTOR),
+            bytes_written: disk.sectors_written.saturating_mul(SECTOR),
+            writes: disk.writes,
+            write_time: Duration::from_millis(disk.time_writing),
+            busy_time: Duration::from_millis(disk.time_in_progress),
+        }
     }
 
     pub const fn since(self, before: Self) -> Self {
@@ -84,16 +82,9 @@ impl DiskCounters {
 
 /// Returns the counters of each device in the text of `/proc/diskstats`. The key is `MAJOR:MINOR`.
 pub(super) fn parse_disk_stats(text: &str) -> HashMap<String, DiskCounters> {
-    let mut disks = HashMap::new();
-    for line in text.lines() {
-        let mut words = line.split_whitespace();
-        if let Some((major, minor, _name)) = words.next_tuple()
-            && let Some(counters) = DiskCounters::parse(words)
-        {
-            disks.insert(format!("{major}:{minor}"), counters);
-        }
-    }
-    disks
+    // `DiskStats` would lose all disks with one odd line.
+    let disks = text.lines().flat_map(DiskStat::from_line);
+    disks.map(|disk| (format!("{}:{}", disk.major, disk.minor), DiskCounters::new(&disk))).collect()
 }
 
 /// Returns the increase of the disk that was busy for the longest time. A sum would count a mirror twice.
@@ -110,12 +101,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counters_are_found_by_the_number_of_the_disk() {
-        let disks =
-            parse_disk_stats(" 254       0 vda 1 2 3 4 5 6 7 8 9 10 11 0 0 0 0\n   7       0 loop0\n");
-        let vda = disks["254:0"];
-        assert_eq!((vda.bytes_read, vda.writes, vda.bytes_written), (3 * 512, 5, 7 * 512));
-        assert_eq!((vda.write_time.as_millis(), vda.busy_time.as_millis(), disks.len()), (8, 10, 1));
+    fn counters_of_each_kernel_are_found_beside_odd_lines() {
+        // Linux 4.18 has added four fields, and 5.5 two. Up to 2.6.24, a partition had only four in all.
+        for added in ["", " 0 0 0 0", " 0 0 0 0 0 0", " 0 0 0 0 0 0 0 0"] {
+            let odd = "   8 1 sda1 1 2 3 4\n\n   8 16 sdb 1 2 3 4 5 6 7 8 -1 10 11\n";
+            let disks =
+                parse_disk_stats(&format!("{odd} 254       0 vda 1 2 3 4 5 6 7 8 9 10 11{added}\n{odd}"));
+            let vda = disks["254:0"];
+            assert_eq!((vda.bytes_read, vda.writes, vda.bytes_written), (3 * 512, 5, 7 * 512));
+            assert_eq!((vda.write_time.as_millis(), vda.busy_time.as_millis(), disks.len()), (8, 10, 1));
+        }
     }
 
     #[test]

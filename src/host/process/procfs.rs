@@ -7,8 +7,8 @@ use std::time::Duration;
 use std::{fs, io};
 
 use itertools::Itertools;
-use procfs_core::FromRead;
 use procfs_core::process::Stat;
+use procfs_core::{ExplicitSystemInfo, FromRead, FromReadSI, KernelStats};
 
 use crate::host::files::{HostFiles, entries, file_name, has_extension, read_end, read_process_file};
 use crate::host::lab::current_lab;
@@ -26,6 +26,19 @@ pub(super) const DB_FILE: &str = "/member/snap/db";
 pub(super) const MIN_LOAD_INTERVAL: Duration = Duration::from_millis(900);
 pub(super) const ONE_READING: &str = "needs two samples";
 pub(super) const NOT_IN_PROC: &str = "/proc does not show it";
+
+/// The parsers of `/proc` ask for all of this, but the values that etcdtop takes depend only on the byte order.
+pub(in crate::host) const SYSTEM: ExplicitSystemInfo = ExplicitSystemInfo {
+    boot_time_secs: 0,
+    ticks_per_second: 100,
+    page_size: 0,
+    is_little_endian: cfg!(target_endian = "little"),
+};
+
+/// Reads `/proc/stat`.
+pub(super) fn read_kernel_stats(proc: &Path) -> Option<KernelStats> {
+    KernelStats::from_read(read_process_file(proc, "stat").as_bytes(), &SYSTEM).ok()
+}
 
 /// A process that was running when it was found.
 #[derive(Clone, Debug, PartialEq, Eq)]

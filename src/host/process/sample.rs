@@ -47,7 +47,7 @@ impl HostReader {
     pub fn read(&self, host: &HostFiles) -> HostSample {
         let proc = host.path("/proc");
         let uptime = parse_uptime(&read_process_file(&proc, "uptime")).unwrap_or_default();
-        let cpu = CpuTicks::parse(&read_process_file(&proc, "stat"));
+        let cpu = CpuTicks::read(&proc);
         let disks = parse_disk_stats(&read_process_file(&proc, "diskstats"));
         let memory = parse_memory(&read_process_file(&proc, "meminfo")).ok_or(NOT_IN_PROC);
         let pressure = Pressure {
@@ -142,8 +142,8 @@ mod tests {
         fs::create_dir(host.path("/proc")).unwrap();
         let reader = HostReader::default();
         let busy_at = |second: u64, busy_seconds: u64| {
-            let stat = format!("cpu  {busy_seconds}00 0 0 {}00 0 0 0 0\ncpu0 1\n", second - busy_seconds);
-            fs::write(host.path("/proc/stat"), stat).unwrap();
+            let stat = format!("cpu  {busy_seconds}00 0 0 {}00 0 0 0 0\n", second - busy_seconds);
+            fs::write(host.path("/proc/stat"), stat + "ctxt 1\nbtime 2\nprocesses 3\n").unwrap();
             fs::write(host.path("/proc/uptime"), format!("{second}.00 0.00\n")).unwrap();
             reader.read(&host);
             reader.totals().cpu_busy

@@ -9,10 +9,10 @@ use std::path::Path;
 use itertools::Itertools;
 use jiff::Timestamp;
 
-use super::procfs::{DB_FILE, HostProcess, hidepid_advice, is_server_name, number_after};
+use super::procfs::{DB_FILE, HostProcess, hidepid_advice, is_server_name, read_kernel_stats};
 use super::trust::HostTrust;
 use crate::host::discovery::distribution::stored_setups;
-use crate::host::files::{HostFiles, read_text};
+use crate::host::files::HostFiles;
 use crate::host::settings::reader::EtcdSettings;
 use crate::host::settings::setup::EtcdSetup;
 use crate::host::sockets::{TcpSocket, listening_sockets, tcp_sockets};
@@ -174,7 +174,7 @@ pub fn find_processes(members: &[SoughtMember]) -> Vec<Option<HostValue<MemberPr
     let trust = HostTrust::read(&HostFiles::this());
     trust.mark_trusted(&mut processes);
     let sockets = host_sockets();
-    let boot_time = number_after(&read_text("/proc/stat"), "btime").unwrap_or_default();
+    let boot_time = read_kernel_stats("/proc".as_ref()).map_or(0, |stats| stats.btime.cast_signed());
     // `etcd gateway` and `etcd grpc-proxy` have no write-ahead log.
     let with_wal = processes.iter().filter(|p| p.open_files().any(|file| file.is_wal()));
     let servers = with_wal.map(ServerProcess::new).collect_vec();
