@@ -6,7 +6,6 @@ use clap::ValueEnum;
 use strum::VariantNames;
 
 use super::error::ValueError;
-use crate::model::endpoint::without_secrets;
 use crate::model::installation::InstallationKind;
 use crate::model::{Bytes, Endpoint, units};
 
@@ -70,8 +69,8 @@ pub(super) fn parse_endpoints(text: &str) -> Result<Vec<Endpoint>, ValueError> {
     match Endpoint::parse_list(text) {
         Ok(list) if list.is_empty() => Err(ValueError::Invalid("no endpoint in it")),
         Ok(list) => Ok(list),
-        // The caller names the text already if there is only one endpoint.
-        Err(error) if error.text == without_secrets(text.trim()) => Err(ValueError::Endpoint(error)),
+        // The caller names the text already if there is only one endpoint. A password may have a comma.
+        Err(error) if !text.contains(',') || text.contains('@') => Err(ValueError::Endpoint(error)),
         Err(error) => Err(ValueError::EndpointInList(error)),
     }
 }

@@ -4,14 +4,16 @@
 //! numbers, and follows it within a minute. Events have shorter limits. For example, 500 lines "apply request
 //! took too long" within 20 s take one entry, which shows the slowest of them.
 
+use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use itertools::Itertools;
 use jiff::Timestamp;
 
-use super::groups::{quote, raw_text, safe_text, without_values};
+use super::groups::{quote, quote_after_request, raw_text, without_values};
 use super::meaning::{StartStage, Transition};
 use super::member::Entry;
 use super::parse::line::{LogLevel, Logger};
@@ -39,6 +41,8 @@ struct KeptEntry {
     is_first: bool,
     /// Orders the lines that have the same time.
     number: u64,
+    /// That of the line which the entry shows.
+    subject: Subject,
 }
 
 #[derive(Debug, Default)]
@@ -55,15 +59,18 @@ impl RecentEntries {
         let user = denied_user(entry);
         let pattern_hash = repeat_hash(entry, level, user.as_deref(), &mut self.buffer);
 
-        let folded = self.fold(level, pattern_hash, at, max_pause_of(entry, level));
-        if folded.count > 1 && !folded.has_other_subjects {
-            folded.has_other_subjects = !folded.text.raw().ends_with(&describe_subject(entry));
+        let subject = Subject::new(entry);
+        let kept = self.fold(level, pattern_hash, at, max_pause_of(entry, level));
+        let folded = Arc::make_mut(&mut kept.entry);
+        if folded.count > 1 && subject != Subject::default() && subject != kept.subject {
+            folded.has_other_subjects = true;
         }
         if folded.count == 1 || values.duration > folded.worst {
             // The advice for a cause is about a client.
             folded.cause = if entry.is_own_call { None } else { meaning.cause };
             folded.worst = values.duration;
-            folded.text = describe(entry).into();
+            folded.text = format!("{}{subject}", describe(entry)).into();
+            kept.subject = subject;
             folded.user = user.map(Into::into);
             folded.raw = raw_text(line);
         }
@@ -71,7 +78,7 @@ impl RecentEntries {
 
     /// Notes that the lines after `at` were not read.
     pub(super) fn add_gap(&mut self, at: Timestamp) {
-        self.fold(EntryLevel::Warning, 0, at, MAX_REPEAT_PAUSE).text = GAP.into();
+        Arc::make_mut(&mut self.fold(EntryLevel::Warning, 0, at, MAX_REPEAT_PAUSE).entry).text = GAP.into();
     }
 
     /// Counts a line, and returns its entry.
@@ -81,7 +88,7 @@ impl RecentEntries {
         pattern_hash: u64,
         at: Timestamp,
         max_pause: Duration,
-    ) -> &mut LogEntry {
+    ) -> &mut KeptEntry {
         let list = &mut self.levels[level as usize];
         let similar = list.iter().rposition(|kept| {
             kept.entry.pattern_hash == pattern_hash
@@ -110,6 +117,7 @@ impl RecentEntries {
                     entry: Arc::new(entry),
                     is_first: similar.is_none(),
                     number: self.count,
+                    subject: Subject::default(),
                 });
                 list.len() - 1
             }
@@ -117,7 +125,7 @@ impl RecentEntries {
         let entry = Arc::make_mut(&mut list[index].entry);
         entry.count += 1;
         entry.last_at = at;
-        entry
+        &mut list[index]
     }
 
     pub(super) fn to_vec(&self) -> Vec<Arc<LogEntry>> {
@@ -190,20 +198,17 @@ fn level_of(entry: &Entry<'_>) -> EntryLevel {
 fn describe(entry: &Entry<'_>) -> String {
     let Entry { line, values, .. } = entry;
     let mut text = quote(line, &values.error).raw().to_owned();
-    // etcd 3.4 writes the problem after the request.
-    if line.logger != Logger::Zap
-        && text.ends_with("request")
-        && let Some((_, end)) = line.message.rsplit_once('"')
-    {
-        text += safe_text(end).raw();
+    if let Some(problem) = quote_after_request(line, &values.error) {
+        text += problem.raw();
     }
+    // So far, the text has only the words of etcd.
     if let Some(peer) = values.peer.filter(|peer| !text.contains(&peer.to_string())) {
         text += &format!("; peer {peer}");
     }
     if let Some(user) = denied_user(entry) {
         text += &format!("; user {user}");
     }
-    text + &describe_subject(entry)
+    text
 }
 
 fn denied_user(Entry { line, meaning, .. }: &Entry<'_>) -> Option<String> {
@@ -213,17 +218,34 @@ fn denied_user(Entry { line, meaning, .. }: &Entry<'_>) -> Option<String> {
     Some(shortened(&line.user()?, MAX_KEY_CHARS))
 }
 
-fn describe_subject(Entry { line, is_own_call, .. }: &Entry<'_>) -> String {
-    let mut text = String::new();
-    if *is_own_call {
-        text += "; from etcdtop";
-    } else if let Some(client) = line.client() {
-        text += &format!("; from {client}");
+/// Who has caused a line, and with which request.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Subject {
+    is_own_call: bool,
+    client: Option<IpAddr>,
+    key: Option<String>,
+    request: Option<String>,
+}
+
+impl Subject {
+    fn new(&Entry { line, is_own_call, .. }: &Entry<'_>) -> Self {
+        let key = line.key().map(|key| shortened(&key, MAX_KEY_CHARS));
+        let request = if key.is_some() { None } else { line.request_name().map(str::to_owned) };
+        Self { is_own_call, client: if is_own_call { None } else { line.client() }, key, request }
     }
-    if let Some(key) = line.key() {
-        text += &format!("; key {}", shortened(&key, MAX_KEY_CHARS));
-    } else if let Some(name) = line.request_name() {
-        text += &format!("; request {name}");
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_own_call {
+            f.write_str("; from etcdtop")?;
+        } else if let Some(client) = self.client {
+            write!(f, "; from {client}")?;
+        }
+        match (&self.key, &self.request) {
+            (Some(key), _) => write!(f, "; key {key}"),
+            (None, Some(name)) => write!(f, "; request {name}"),
+            (None, None) => Ok(()),
+        }
     }
-    text
 }

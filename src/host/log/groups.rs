@@ -177,6 +177,16 @@ pub(super) fn quote(line: &LogLine<'_>, error: &str) -> UntrustedText {
     }
 }
 
+/// Returns what [`quote`] has cut off behind a request. etcd 3.4 writes the problem there.
+pub(super) fn quote_after_request(line: &LogLine<'_>, error: &str) -> Option<UntrustedText> {
+    let end = line.message.find("request \"")? + "request".len();
+    let has_secret = secret_start(&line.message[..end]).is_some_and(|start| start < end);
+    if !matches!(line.logger, Logger::Text | Logger::Plain) || !error.is_empty() || has_secret {
+        return None;
+    }
+    Some(safe_text(line.message.rsplit_once('"')?.1))
+}
+
 /// Keeps the end of a long text too, because Go puts the cause of an error there.
 pub(super) fn safe_text(text: &str) -> UntrustedText {
     shortened(&without_secrets(text), MAX_QUOTE_CHARS).into()
