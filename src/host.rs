@@ -30,10 +30,9 @@ pub use data::unused::{DirectoryStamp, has_unique_writes, used_data_dir};
 pub use discovery::client_access::ClientAccess;
 pub(crate) use discovery::containers::container_endpoint;
 pub use discovery::containers::{container_data, container_with_data};
-pub(crate) use discovery::distribution::{
-    distribution_snapshot_directories, is_snapshot_of_member, other_member_urls,
-};
 pub use discovery::distribution::{moved_manifest, stored_setups};
+pub(crate) use discovery::launcher::{distribution_snapshot_directories, is_snapshot_of_member};
+pub(crate) use discovery::other_members::other_member_urls;
 pub use discovery::settings_source::SettingsSource;
 pub use files::HostFiles;
 pub(crate) use files::{host_name, is_same_file};

@@ -1,6 +1,7 @@
 //! Reads the settings of etcd from flags, config files, units, manifests and containers.
 
 pub(super) mod container;
+pub(super) mod launcher;
 pub(super) mod manifest;
 pub(super) mod reader;
 pub(super) mod setup;

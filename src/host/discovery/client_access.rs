@@ -14,7 +14,8 @@ use std::path::{Path, PathBuf};
 use itertools::Itertools;
 
 use super::containers::container_clusters;
-use super::distribution::{configured_path, has_other_datastore, stored_setups};
+use super::distribution::stored_setups;
+use super::launcher::{configured_path, has_other_datastore};
 use super::settings_source::SettingsSource;
 use crate::advice::installation::layout::Credentials;
 use crate::host::files::HostFiles;

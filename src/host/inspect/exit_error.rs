@@ -1,4 +1,6 @@
 //! Decides whether the error of etcd's last exit still applies, and what it means for a repair.
+//! [`judge_exit_error`] forgets an error that is about an earlier state. For one that remains, its part
+//! `retest.rs` tests whether the condition holds now.
 //!
 //! An error that asks for new data leads to a repair that replaces the data. So it is forgotten if it may be
 //! about other files than those that the member has now:
@@ -15,6 +17,8 @@
 //! Example: etcd exits at 10:00 with a damaged db, and at 10:02 the user puts a good copy in its place.
 //! If the log has a time zone, the error is forgotten, and the member counts as stopped.
 
+mod retest;
+
 use std::fs::DirEntry;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -22,6 +26,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
+use self::retest::retest;
 use crate::advice::causes::Remedy;
 use crate::host::data::directory::{DataDir, wal_directory, wal_files};
 use crate::host::discovery::settings_source::settings_changed_at;
@@ -30,6 +35,7 @@ use crate::host::log::sources::read_setup_log;
 use crate::host::settings::setup::EtcdSetup;
 use crate::model::Bytes;
 use crate::model::host::WAL_SEGMENT;
+use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::repair::{OwnData, OwnRole, RepairEvidence};
 use crate::model::log::{Cause, LogEvent, LogReport};
 use crate::model::units::time_between;
@@ -63,43 +69,35 @@ impl DataFileTimes {
     }
 }
 
-/// Removes an error about the data if the files have changed since. Only the files then decide the repair.
-pub(super) fn forget_error_of_former_files(log: &mut LogReport, files: &DataFileTimes) {
-    let Some(cause) = exit_cause(log) else { return };
-    // Without a WAL, the error may be the only sign that the cluster has run before.
-    if cause.row().remedy != Remedy::NewData || !files.has_wal {
-        return;
+/// The state of the member, with which its error is compared.
+pub(super) struct Present<'a> {
+    pub files: Option<&'a DataFileTimes>,
+    pub has_process: bool,
+    /// The cluster lists it as a new member.
+    pub is_unstarted: bool,
+    pub now: Timestamp,
+}
+
+/// Drops an exit error that no longer applies. One that remains corrects the evidence for a repair, and is
+/// tested. Call it last, because it needs the other evidence in `etcd`.
+pub(super) fn judge_exit_error(
+    host: &HostFiles,
+    setup: &EtcdSetup,
+    etcd: &mut LocalEtcd,
+    present: &Present<'_>,
+) {
+    let &Present { has_process, now, .. } = present;
+    if let (Some(log), Some(repair), Some(files)) = (&mut etcd.log, &mut etcd.repair, present.files) {
+        if (has_process || present.is_unstarted) && has_joined_again(log, files) {
+            log.exit_error = None;
+        }
+        let changed_at = if has_process { None } else { settings_changed_at(host).filter(|at| *at <= now) };
+        if is_about_former_files(log, files) || is_outdated(log, repair.own.data, changed_at, now) {
+            count_as_stopped(log);
+        }
+        apply_exit_error(log, repair);
     }
-    let failed_at = log.failed_at();
-    // Each start of a crash loop changes the files, but does not create them.
-    let is_changed = is_later(files.changed_at, log.last_line_at) || is_later(files.created_at, failed_at);
-    let is_damaged_db_gone = cause == Cause::DamagedDb && files.is_db_missing;
-    // Without a time zone, the times of the log cannot be compared with those of the files.
-    if (log.has_time_zone && is_changed) || is_damaged_db_gone {
-        count_as_stopped(log);
-    }
-}
-
-fn count_as_stopped(log: &mut LogReport) {
-    log.exit_error = None;
-    log.is_stopped = true;
-}
-
-/// Removes the error of a removed member that joins again, unless it still has its old data.
-pub(super) fn forget_removal(log: &mut LogReport, files: &DataFileTimes) {
-    let Some(failed_at) = log.failed_at() else { return };
-    let has_new_data = !files.has_wal || (log.has_time_zone && files.created_at > Some(failed_at));
-    if exit_cause(log) == Some(Cause::Removed) && has_new_data {
-        log.exit_error = None;
-    }
-}
-
-fn is_later(file: Option<Timestamp>, line: Option<Timestamp>) -> bool {
-    file.zip(line).is_some_and(|(file, line)| file.duration_since(line) > MARGIN)
-}
-
-pub(super) fn exit_cause(log: &LogReport) -> Option<Cause> {
-    log.exit_error.as_ref()?.known
+    etcd.retest = retest(host, setup, etcd, now);
 }
 
 /// Adds two facts that only the recent log shows: the member was removed before its db had that, or its db
@@ -110,32 +108,76 @@ pub fn apply_logged_error(
     data: &DataDir,
     evidence: &mut RepairEvidence,
 ) {
-    let file_times = DataFileTimes::read(&data.database(), &wal_directory(host, setup, data));
-    let Some(mut log) = read_setup_log(host, setup).filter(|log| log.last_line_at > data.restored_at())
-    else {
+    let files = DataFileTimes::read(&data.database(), &wal_directory(host, setup, data));
+    let Some(log) = read_setup_log(host, setup).filter(|log| log.last_line_at > data.restored_at()) else {
         return;
     };
-    forget_error_of_former_files(&mut log, &file_times);
-    forget_old_error(&mut log, evidence.own.data, settings_changed_at(host), Timestamp::now());
-    let known = exit_cause(&log);
-    if known.is_some_and(|known| known.row().remedy == Remedy::Membership || known == Cause::DbBehindWal) {
+    let Some(cause) = exit_cause(&log) else { return };
+    if (cause.row().remedy == Remedy::Membership || cause == Cause::DbBehindWal)
+        && !is_about_former_files(&log, &files)
+        && !is_outdated(&log, evidence.own.data, settings_changed_at(host), Timestamp::now())
+    {
         apply_exit_error(&log, evidence);
     }
 }
 
+/// An error from before a restore is about the former data, unless it is an error of the host.
+pub(super) fn forget_errors_before(restored_at: Timestamp, etcd: &mut LocalEtcd) {
+    let Some(log) = &mut etcd.log else { return };
+    let is_older = log.last_line_at.is_some_and(|last| last < restored_at);
+    if is_older && !exit_cause(log).is_some_and(Cause::rules_out_damage) {
+        log.join_error = None;
+        count_as_stopped(log);
+    }
+}
+
+fn count_as_stopped(log: &mut LogReport) {
+    log.exit_error = None;
+    log.is_stopped = true;
+}
+
+fn exit_cause(log: &LogReport) -> Option<Cause> {
+    log.exit_error.as_ref()?.known
+}
+
+/// Returns whether the error is about the data, and the files have changed since.
+fn is_about_former_files(log: &LogReport, files: &DataFileTimes) -> bool {
+    let Some(cause) = exit_cause(log) else { return false };
+    // Without a WAL, the error may be the only sign that the cluster has run before.
+    if cause.row().remedy != Remedy::NewData || !files.has_wal {
+        return false;
+    }
+    // Each start of a crash loop changes the files, but does not create them.
+    let is_changed =
+        is_later(files.changed_at, log.last_line_at) || is_later(files.created_at, log.failed_at());
+    let is_damaged_db_gone = cause == Cause::DamagedDb && files.is_db_missing;
+    // Without a time zone, the times of the log cannot be compared with those of the files.
+    (log.has_time_zone && is_changed) || is_damaged_db_gone
+}
+
+fn is_later(file: Option<Timestamp>, line: Option<Timestamp>) -> bool {
+    file.zip(line).is_some_and(|(file, line)| file.duration_since(line) > MARGIN)
+}
+
+/// Returns whether the error is about a removal, and the member no longer has its old data.
+fn has_joined_again(log: &LogReport, files: &DataFileTimes) -> bool {
+    let Some(failed_at) = log.failed_at() else { return false };
+    let has_new_data = !files.has_wal || (log.has_time_zone && files.created_at > Some(failed_at));
+    exit_cause(log) == Some(Cause::Removed) && has_new_data
+}
+
 /// An error about the data counts less than files that are valid now, if it is old or from before the last
 /// change of the settings.
-pub(super) fn forget_old_error(
-    log: &mut LogReport,
+fn is_outdated(
+    log: &LogReport,
     data: OwnData,
     settings_changed_at: Option<Timestamp>,
     now: Timestamp,
-) {
-    let Some((known, at)) = exit_cause(log).zip(log.last_line_at) else { return };
+) -> bool {
+    let Some((known, at)) = exit_cause(log).zip(log.last_line_at) else { return false };
     let has_new_settings = settings_changed_at > Some(at);
     if has_new_settings && is_about_setting(known) {
-        count_as_stopped(log);
-        return;
+        return true;
     }
     let is_old = if known.row().remedy.needs_new_data() {
         // etcd logs this error only if it has no WAL.
@@ -143,9 +185,7 @@ pub(super) fn forget_old_error(
     } else {
         has_new_settings && known == Cause::NoPermission
     };
-    if is_old && matches!(data, OwnData::Good(_)) {
-        count_as_stopped(log);
-    }
+    is_old && matches!(data, OwnData::Good(_))
 }
 
 const fn is_about_setting(cause: Cause) -> bool {
@@ -171,7 +211,7 @@ pub(super) fn explain_unrepaired_wal(log: &mut LogReport, disk_free: Option<Byte
 }
 
 /// etcd finds problems that valid files do not show.
-pub(super) fn apply_exit_error(log: &LogReport, evidence: &mut RepairEvidence) {
+fn apply_exit_error(log: &LogReport, evidence: &mut RepairEvidence) {
     if log.exit_error.is_some() {
         evidence.own.is_running = false;
     }
@@ -225,9 +265,8 @@ mod tests {
             (Cause::UnknownFlag, now - MARGIN, true),
             (Cause::DiskFails, now + MARGIN, true),
         ] {
-            let mut log = exit_with(cause, now);
-            forget_old_error(&mut log, OwnData::Missing, Some(changed_at), now);
-            assert_eq!(log.exit_error.is_some(), counts, "{cause:?}");
+            let log = exit_with(cause, now);
+            assert_eq!(!is_outdated(&log, OwnData::Missing, Some(changed_at), now), counts, "{cause:?}");
         }
     }
 
@@ -247,14 +286,14 @@ mod tests {
             (Cause::Removed, 60, "db", true),
             (Cause::DiskFull, 60, "db", true),
         ] {
-            let mut log = LogReport {
+            let log = LogReport {
                 exit_error: Some(LogError { known: Some(cause), quote: "".into() }),
                 last_line_at: Some(Timestamp::now() - SignedDuration::from_secs(age)),
                 has_time_zone: true,
                 ..LogReport::default()
             };
-            forget_error_of_former_files(&mut log, &DataFileTimes::read(&wal.join(db), wal));
-            assert_eq!(log.exit_error.is_some(), counts, "{cause:?}, {age}, {db}");
+            let files = DataFileTimes::read(&wal.join(db), wal);
+            assert_eq!(!is_about_former_files(&log, &files), counts, "{cause:?}, {age}, {db}");
         }
     }
 }

@@ -27,20 +27,17 @@ use super::conflicts::{find_blocker, find_other_etcd};
 use super::definition::{report_invalid_manifest, report_invalid_unit};
 use super::error_context::with_error_context;
 use super::exit_error::{
-    DataFileTimes, apply_exit_error, exit_cause, explain_unrepaired_wal, forget_error_of_former_files,
-    forget_old_error, forget_removal,
+    DataFileTimes, Present, explain_unrepaired_wal, forget_errors_before, judge_exit_error,
 };
 use super::file_access::{denied_file, explain_unseen_wal, has_selinux, unmounted_files};
 use super::file_times::find_baseline;
-use super::retest::retest;
+use super::invalid_settings::{etcd_with_invalid_manifest, etcd_with_invalid_unit};
 use super::selection::{HostMember, MemberSearch};
 use super::settings::settings_report;
 use crate::host::data::directory::{DataDir, wal_directory};
 use crate::host::data::reader::DataReader;
 use crate::host::data::repair_evidence::{MemberFiles, RememberedState, read_repair_evidence};
 use crate::host::data::unused::members_before_reset;
-use crate::host::discovery::distribution::{etcd_with_invalid_manifest, etcd_with_invalid_unit};
-use crate::host::discovery::settings_source::settings_changed_at;
 use crate::host::files::{HostFiles, free_space};
 use crate::host::log::sources::{read_setup_log, read_setup_oom_kills};
 use crate::host::log::supervisor::read_supervisor;
@@ -55,7 +52,6 @@ use crate::host::settings::static_pods::StaticPods;
 use crate::host::settings::unit::member_units;
 use crate::model::host::local_etcd::{LocalEtcd, LocalRestore, RunState};
 use crate::model::host::repair::RepairEvidence;
-use crate::model::log::Cause;
 use crate::model::member::DefragmentationSpace;
 use crate::model::units::time_between;
 use crate::model::{Bytes, ClusterEvidence, MemberState, MemberView, UntrustedText};
@@ -157,11 +153,16 @@ fn inspect_member(
             let mut repair = inspection.read_repair_evidence(paths, &etcd, &memory(is_default), reader);
             repair.own.setup.is_default = is_default;
             etcd.peering.old_url = old_peer_url(&setup, &etcd, &repair.own.peer_urls);
-            inspection.reconcile_exit_error(paths, &mut etcd, &mut repair);
             etcd.repair = Some(repair);
         }
     }
-    etcd.retest = retest(host, &setup, &etcd, evidence.at);
+    let present = Present {
+        files: paths.as_ref().map(|paths| &paths.file_times),
+        has_process: process.is_some(),
+        is_unstarted: row.state == MemberState::Unstarted,
+        now: evidence.at,
+    };
+    judge_exit_error(host, &setup, &mut etcd, &present);
     Some(with_error_context(host, &setup, etcd))
 }
 
@@ -307,20 +308,6 @@ impl Inspection<'_> {
         };
         read_repair_evidence(self.host, files, memory, reader)
     }
-
-    /// Drops an exit error that no longer applies. An error that remains corrects `repair`.
-    fn reconcile_exit_error(&self, paths: &DataPaths, etcd: &mut LocalEtcd, repair: &mut RepairEvidence) {
-        let has_process = self.process.is_some();
-        let now = self.evidence.at;
-        let Some(log) = &mut etcd.log else { return };
-        if has_process || self.row.state == MemberState::Unstarted {
-            forget_removal(log, &paths.file_times);
-        }
-        forget_error_of_former_files(log, &paths.file_times);
-        let changed_at = if has_process { None } else { settings_changed_at(self.host) };
-        forget_old_error(log, repair.own.data, changed_at.filter(|at| *at <= now), now);
-        apply_exit_error(log, repair);
-    }
 }
 
 fn find_hung_file(host: &HostFiles, setup: &EtcdSetup) -> Option<UntrustedText> {
@@ -358,18 +345,6 @@ fn read_last_restore(data: &DataDir, etcd: &mut LocalEtcd, now: Timestamp) {
         etcd.restores.last = Some(LocalRestore { id: id.into(), at, cluster_id, other_members });
     }
     forget_errors_before(at, etcd);
-}
-
-/// An error from before a restore is about the former data, unless it is an error of the host.
-fn forget_errors_before(restored_at: Timestamp, etcd: &mut LocalEtcd) {
-    let Some(log) = &mut etcd.log else { return };
-    let is_older = log.last_line_at.is_some_and(|last| last < restored_at);
-    let is_error_of_host = exit_cause(log).is_some_and(Cause::rules_out_damage);
-    if is_older && !is_error_of_host {
-        log.exit_error = None;
-        log.join_error = None;
-        log.is_stopped = true;
-    }
 }
 
 /// Collects the evidence from a data directory that the user names. It can be a copy from another host.

@@ -2,6 +2,9 @@ use std::fs;
 
 use super::*;
 use crate::host::discovery::client_access::ClientAccess;
+use crate::host::discovery::launcher::distribution_snapshot_directories;
+use crate::host::discovery::other_members::other_member_urls;
+use crate::host::discovery::peer_certificate::certified_peer_urls;
 
 type File<'a> = (&'a str, &'a str);
 
@@ -65,16 +68,16 @@ fn k3s_with_another_datastore_and_an_agent_have_no_etcd() {
     for file in [
         ("/var/lib/rancher/k3s/server/db/state.db", ""),
         (K3S_SETTINGS, "datastore-endpoint: postgres://a"),
+        ("/etc/systemd/system/k3s.service.env", "K3S_DATASTORE_ENDPOINT='postgres://a'"),
         (K3S_SETTINGS, r#"{"disable-etcd":true}"#),
         ("/etc/systemd/system/k3s.service", "ExecStart=k3s \\\n server \\\n\t'--disable-etcd' \\\n"),
     ] {
         assert_eq!(recognise(&[K3S_CA, K3S, file]), ["", ""], "{file:?}");
     }
     assert_eq!(recognise(&[(K3S_SETTINGS, "server: https://a:6443")]), ["", ""]);
-    assert_eq!(
-        recognise(&[K3S_CA, K3S, (K3S_SETTINGS, "disable-etcd: false\n# datastore-endpoint: a")])[0],
-        "k3s"
-    );
+    for text in ["disable-etcd: false\n# datastore-endpoint: a", "datastore-endpoint: ''\ndebug: true"] {
+        assert_eq!(recognise(&[K3S_CA, K3S, (K3S_SETTINGS, text)])[0], "k3s", "{text}");
+    }
 }
 
 #[test]
@@ -126,16 +129,19 @@ fn peer_url_is_not_that_of_another_server_in_the_certificate() {
 }
 
 #[test]
-fn manifest_that_does_not_parse_is_named_with_its_error() {
-    let root = tempfile::tempdir().unwrap();
-    let host = HostFiles::tree(root.path(), "m1");
-    std::fs::create_dir_all(host.path(MANIFEST_DIRECTORY)).unwrap();
-    let error_of = |text| {
-        std::fs::write(host.path(MANIFEST_DIRECTORY).join("etcd.yaml"), text).unwrap();
-        etcd_with_invalid_manifest(&host)?.definition_error().cloned()
-    };
-    assert_eq!(error_of("kind: Pod"), None);
-    for text in ["a: b: c", "a: [", "- a"] {
-        assert!(error_of(text).unwrap().raw().contains("/manifests/etcd.yaml is not valid: "));
+fn data_dir_of_k3s_is_found_in_each_kind_of_file() {
+    const UNIT: &str = "/etc/systemd/system/k3s.service";
+    const DROP_IN: &str = "/etc/systemd/system/k3s.service.d/a.conf";
+    for (file, text) in [
+        (K3S_SETTINGS, "data-dir: '/k3s #1' # moved\netcd-arg: [data-dir=/other]"),
+        (K3S_SETTINGS, "tls-san: [a\ndata-dir: '/k3s #1'\ntoken: a: b"),
+        (UNIT, "ExecStart=/usr/local/bin/k3s \\\n server \\\n\t'--data-dir' \\\n\t'/k3s #1' \\\n\n"),
+        (UNIT, "Description=data-dir /other\nExecStart=/bin/sh -c \"k3s server --data-dir='/k3s #1'\""),
+        (DROP_IN, "ExecStart=\nExecStart=k3s server --data-dir '/k3s #1' --etcd-arg data-dir=/other"),
+    ] {
+        let tokens = [("/k3s #1/server/token", ""), ("/other/server/token", "")];
+        let (_root, host) = host(&[(UNIT, "ExecStart=k3s server"), (file, text), tokens[0], tokens[1]]);
+        let found = stored_setups(&host).next().and_then(|setup| setup.path("data-dir"));
+        assert_eq!(found, Some("/k3s #1/server/db/etcd".into()), "{text}");
     }
 }

@@ -10,7 +10,7 @@ use super::command::{CommandReader, StartedProgram};
 use super::syntax::{join_lines, parse_variables, split_words, unit_variables, values_of};
 use crate::advice::installation::supervisor::{CONTROL_DIRECTORIES, DEFAULT_UNIT, UNIT_DIRECTORIES};
 use crate::host::files::{HostFiles, has_extension, is_absent, responding_entries};
-use crate::host::settings::reader::{EtcdSettings, SettingsError, Variables, has_variable};
+use crate::host::settings::reader::{EtcdSettings, SettingsError, Variables, has_variable, parse_flags};
 use crate::os::PathRule;
 
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub(crate) struct ServiceUnit<'a> {
 }
 
 impl<'a> ServiceUnit<'a> {
-    pub(super) fn read(host: &'a HostFiles, name: &str) -> Option<Self> {
+    pub(crate) fn read(host: &'a HostFiles, name: &str) -> Option<Self> {
         let (prefix, instance) = name.split_once('@').unwrap_or((name, ""));
         let mut names = vec![format!("{name}.service")];
         if !instance.is_empty() {
@@ -110,12 +110,26 @@ impl<'a> ServiceUnit<'a> {
         }
         // An unknown wrapper probably passes its flags and variables on.
         let reader = CommandReader::new(self.host, self.environment()?);
+        EtcdSettings::resolve(&self.command_words(&reader), &reader.variables, |file| self.host.read(file))
+    }
+
+    /// For a unit that starts another program than etcd. An environment file may be only for root.
+    pub(crate) fn flags_and_variables(&self) -> Variables {
+        let environment = self.environment().unwrap_or_else(|_| unit_variables(&self.text, "Environment"));
+        let reader = CommandReader::new(self.host, environment);
+        // `-c` is also the short flag of k3s for its config file.
+        let flags =
+            [reader.words(&self.command()), self.command_words(&reader)].map(|words| parse_flags(&words));
+        reader.variables.into_iter().chain(flags.into_iter().flatten()).collect()
+    }
+
+    /// Returns the words of the command, or those of its script after `-c`.
+    fn command_words(&self, reader: &CommandReader<'_>) -> Vec<String> {
         let words = reader.words(&self.command());
-        let args = match words.windows(2).find(|pair| pair[0] == "-c") {
+        match words.windows(2).find(|pair| pair[0] == "-c") {
             Some([_, script]) => reader.words(script),
             _ => words,
-        };
-        EtcdSettings::resolve(&args, &reader.variables, |file| self.host.read(file))
+        }
     }
 
     /// Returns `None` unless the unit starts a container. `etcd.service` counts as a wrapper in any case.

@@ -5,7 +5,7 @@
 //! 2. Else damage that etcdtop has found in the db or in the WAL is the cause.
 //! 3. Else the logged error is the cause, known or not.
 //!
-//! `host/inspect/retest.rs` has tested the condition in the error:
+//! `host/inspect/exit_error.rs` has tested the condition in the error:
 //!
 //! | the condition | the finding says | the steps |
 //! |---|---|---|

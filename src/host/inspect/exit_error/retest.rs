@@ -23,11 +23,11 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 use rustix::fs::{StatVfsMountFlags, statvfs};
 
-use super::conflicts::listen_addresses;
-use super::file_access::{is_file_of_setting, user_with_access};
 use crate::host::data::directory::{DataDir, is_wal_in_use, wal_directory};
 use crate::host::discovery::settings_source::settings_changed_at;
 use crate::host::files::{HostFiles, free_space, is_absent, lacks_inodes, modified_at};
+use crate::host::inspect::conflicts::listen_addresses;
+use crate::host::inspect::file_access::{is_file_of_setting, user_with_access};
 use crate::host::settings::setup::EtcdSetup;
 use crate::host::settings::unit::unit_values;
 use crate::host::sockets::{is_conflict, own_addresses, tcp_sockets};
