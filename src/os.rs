@@ -3,7 +3,9 @@
 //! On macOS, etcdtop works with remote clusters and with files. A command that needs `/proc`, or that starts
 //! other programs, calls [`require_linux`] before it does anything.
 
+mod accounts;
 pub mod activity;
+pub mod blocking;
 mod directory;
 pub mod files;
 #[cfg(target_os = "linux")]
@@ -13,18 +15,20 @@ mod macos;
 pub mod mounts;
 mod paths;
 pub mod programs;
+pub mod runner;
 pub mod signals;
 pub mod stored;
 pub mod traffic;
 
 use std::time::Duration;
 
+pub use accounts::Accounts;
 pub use directory::Directory;
 #[cfg(target_os = "linux")]
 use linux as system;
 #[cfg(target_os = "macos")]
 use macos as system;
-pub use paths::{PathRule, account_id, is_caller, is_own_user, is_squashed};
+pub use paths::{PathRule, is_caller, is_own_user, is_squashed};
 pub use system::{
     allow_tracing_by_parent, bypass_page_cache, is_mount_root, is_on_block_device, kill_with_parent,
     memory_file, set_direct_io, set_process_name, watch_new_files,

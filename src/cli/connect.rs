@@ -22,9 +22,10 @@ use crate::model::text::printable;
 use crate::model::{
     ClusterEvidence, ClusterView, Conflict, Endpoint, MemberState, Part, Sentence, Verdict, sentence,
 };
-use crate::ops::journal::history::{self, OperationHistory, call_with_timeout};
+use crate::ops::journal::history::{self, OperationHistory};
 use crate::ops::plan::conditions::{self, Refusal};
 use crate::os::activity::Activity;
+use crate::os::blocking::call_with_timeout;
 use crate::poll::{ClusterPoller, PollOptions, known_members};
 
 pub fn inputs(global: &GlobalArgs) -> Inputs<'static> {

@@ -11,7 +11,7 @@ use rustix::fs::statvfs;
 
 use super::lab::current_lab;
 use crate::model::Bytes;
-use crate::os::{files, mounts};
+use crate::os::{Accounts, files, mounts};
 use crate::snapshot::DirectorySpace;
 
 /// The root of the file system, or a directory that a test has filled.
@@ -61,6 +61,10 @@ impl HostFiles {
 
     pub(super) fn read(&self, file: impl AsRef<Path>) -> io::Result<String> {
         Ok(String::from_utf8_lossy(&files::read(self.checked_path(file)?)?).into_owned())
+    }
+
+    pub(super) fn accounts(&self) -> Accounts {
+        self.checked_path(Accounts::DIRECTORY).map(|etc| Accounts::read(&etc)).unwrap_or_default()
     }
 
     /// Returns false if the mount hangs.

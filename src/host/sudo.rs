@@ -14,7 +14,7 @@ use super::files::HostFiles;
 use super::process::trust::UntrustedServer;
 use super::sockets::{is_address_in_use, server_user};
 use crate::host::process::trust::is_configured_user;
-use crate::os::{IS_LINUX, account_id, is_own_user};
+use crate::os::{IS_LINUX, is_own_user};
 
 /// The bits of a mode for the group and for others.
 const READ: u32 = 0o044;
@@ -36,7 +36,7 @@ impl SudoCaller {
             ["SUDO_UID", "PKEXEC_UID", "DOAS_USER"].iter().find_map(|name| std::env::var(name).ok())?;
         let uid = match account.parse() {
             Ok(uid) => uid,
-            Err(_) => account_id(&HostFiles::this().read("/etc/passwd").ok()?, &account)?,
+            Err(_) => HostFiles::this().accounts().uid_of(&account)?,
         };
         if is_own_user(uid) { None } else { Some(Self { uid }) }
     }
@@ -78,14 +78,13 @@ impl SudoCaller {
 
     /// The containers of a user run with these ids.
     fn has_subordinate_id(self, host: &HostFiles, uid: u32) -> bool {
-        let passwd = host.read("/etc/passwd").unwrap_or_default();
+        let accounts = host.accounts();
         let own_name = std::env::var("SUDO_USER").ok();
         for line in host.read("/etc/subuid").unwrap_or_default().lines() {
             let Some((account, first, count)) = line.split(':').next_tuple() else { continue };
             let (Ok(first), Ok(count)) = (first.parse::<u32>(), count.parse()) else { continue };
             // `/etc/passwd` lacks the accounts of a directory service.
-            let is_own =
-                own_name.as_deref() == Some(account) || account_id(&passwd, account) == Some(self.uid);
+            let is_own = own_name.as_deref() == Some(account) || accounts.uid_of(account) == Some(self.uid);
             if is_own && (first..first.saturating_add(count)).contains(&uid) {
                 return true;
             }

@@ -3,17 +3,16 @@
 use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
-use std::process::{Output, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
 use tokio::process::{Child, Command};
-use tokio::time::timeout;
 
 use super::error::{KubectlError, PluginError};
 use crate::model::host::pods::KubeContext;
 use crate::os::programs;
+use crate::os::runner::{Output, ProgramCall};
 
 /// A call includes the login, which may run another program.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -34,11 +33,9 @@ fn flags(context: &KubeContext) -> Vec<String> {
     given.map(|(name, value)| format!("--{name}={value}")).collect()
 }
 
-fn command(program: &Path) -> io::Result<Command> {
-    let mut command = Command::from(programs::command(program)?);
-    // Ctrl-C and a closed terminal must not end the connection of a running step.
-    command.process_group(0).env_remove("ETCDTOP_PASSWORD").env_remove("ETCDCTL_PASSWORD");
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+fn command(program: &Path) -> io::Result<std::process::Command> {
+    let mut command = programs::command(program)?;
+    command.env_remove("ETCDTOP_PASSWORD").env_remove("ETCDCTL_PASSWORD");
     Ok(command)
 }
 
@@ -46,13 +43,10 @@ fn command(program: &Path) -> io::Result<Command> {
 /// when the caller drops the standard input of the shell, or when etcdtop ends for any reason. That also
 /// works on macOS, which has no `PR_SET_PDEATHSIG`.
 pub(super) fn in_shell(script: &str, context: &KubeContext, arguments: &[&str]) -> io::Result<Command> {
-    let mut shell = command("/bin/sh".as_ref())?;
-    shell
-        .args(["-c", script, "sh"])
-        .arg(programs::find("kubectl")?)
-        .args(flags(context))
-        .args(arguments)
-        .stdin(Stdio::piped());
+    let mut shell = Command::from(command("/bin/sh".as_ref())?);
+    shell.args(["-c", script, "sh"]).arg(programs::find("kubectl")?).args(flags(context)).args(arguments);
+    // Ctrl-C and a closed terminal must not end the connection of a running step.
+    shell.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     Ok(shell)
 }
 
@@ -60,34 +54,22 @@ pub(super) async fn output(
     context: &KubeContext,
     arguments: &[&str],
     limit: Duration,
-    stdin: Stdio,
+    input: Stdio,
 ) -> Result<Output, KubectlError> {
-    let kubectl =
-        command(&programs::find("kubectl")?)?.args(flags(context)).args(arguments).stdin(stdin).spawn()?;
-    let mut group = ChildGroup(kubectl.id().and_then(|id| Pid::from_raw(id.cast_signed())));
-    let output = timeout(limit, kubectl.wait_with_output()).await.map_err(|_| KubectlError::NoResponse)?;
-    group.0 = None;
-    Ok(output?)
-}
-
-/// Kills a kubectl that has not ended, together with the program of its login.
-struct ChildGroup(Option<Pid>);
-
-impl Drop for ChildGroup {
-    fn drop(&mut self) {
-        if let Some(leader) = self.0 {
-            // The process may have ended just now.
-            let _ = kill_process_group(leader, Signal::KILL);
-        }
+    let mut command = command(&programs::find("kubectl")?)?;
+    command.args(flags(context)).args(arguments);
+    match (ProgramCall { input, ..ProgramCall::new(command, limit) }).output().await {
+        Err(e) if e.kind() == io::ErrorKind::TimedOut => Err(KubectlError::NoResponse),
+        output => Ok(output?),
     }
 }
 
 /// Returns the standard output. It can contain keys, so it is never logged.
 pub(super) fn check_output(output: &Output) -> Result<String, KubectlError> {
     if output.status.success() {
-        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+        return Ok(output.stdout.clone());
     }
-    Err(parse_failure(&output.stderr))
+    Err(parse_failure(output.stderr.as_bytes()))
 }
 
 pub(super) fn parse_failure(stderr: &[u8]) -> KubectlError {
@@ -128,7 +110,7 @@ pub(super) async fn require_right(
     let (kind, subresource) = resource.split_once('/').unwrap_or((resource, ""));
     let arguments = ["auth", "can-i", verb, kind, &format!("--subresource={subresource}")];
     let answer = output(context, &arguments, CALL_TIMEOUT, Stdio::null()).await.and_then(|output| {
-        if output.stdout.starts_with(b"no") {
+        if output.stdout.starts_with("no") {
             Err(KubectlError::Forbidden(format!("{verb} {resource}")))
         } else {
             check_output(&output)

@@ -8,10 +8,11 @@ use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use itertools::Itertools;
 use rustix::fs::{Advice, AtFlags, CWD, MemfdFlags, Mode, OFlags, StatxAttributes, StatxFlags, inotify};
 use rustix::process::{PTracer, Signal, geteuid, getppid, set_parent_process_death_signal, set_ptracer};
 use rustix::time::ClockId;
+
+use super::accounts::Accounts;
 
 pub(super) const BOOT_CLOCK: ClockId = ClockId::Boottime;
 /// The flags of a handle for the metadata. `O_PATH` does not open a pipe or a device.
@@ -49,16 +50,10 @@ pub fn bypass_page_cache(file: impl AsFd) {
 
 /// Returns whether a local group has no other member than root and this user, like the group that `useradd`
 /// makes for each user.
-#[allow(clippy::disallowed_methods)] // files of root at fixed paths
 pub(super) fn is_private_group(gid: u32) -> bool {
-    let gid = gid.to_string();
-    let [groups, users] =
-        ["/etc/group", "/etc/passwd"].map(|file| std::fs::read_to_string(file).unwrap_or_default());
-    let own_ids = ["0".to_owned(), geteuid().as_raw().to_string()];
-    let mut groups = groups.lines().filter_map(|line| line.split(':').next_tuple());
-    let mut users = users.lines().filter_map(|line| line.split(':').next_tuple());
-    groups.any(|(_, _, id, members)| id == gid && members.is_empty())
-        && users.all(|(_, _, uid, group)| group != gid || own_ids.iter().any(|own| own == uid))
+    let Accounts { users, groups } = Accounts::of_this_host();
+    groups.iter().any(|group| group.gid == gid && group.members.is_empty())
+        && users.iter().all(|user| user.gid != gid || [0, geteuid().as_raw()].contains(&user.uid))
 }
 
 /// Opens a handle with [`PIN_FLAGS`] for reading, even if another file has taken its name.

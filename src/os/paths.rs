@@ -13,11 +13,11 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use itertools::Itertools;
 use rustix::fs::{AtFlags, FileType, Mode, OFlags, mkdirat, openat, statat, unlinkat};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
+use super::accounts::Accounts;
 use super::mounts::{self, MAX_LINKS};
 use super::system::{PIN_FLAGS, is_on_remote_file_system, is_private_group, read_link};
 
@@ -73,21 +73,14 @@ pub fn is_caller(uid: u32) -> bool {
     is_own_user(uid) || std::env::var("SUDO_UID").is_ok_and(|caller| caller == uid.to_string())
 }
 
-/// Returns the uid of `account`, which is a name in the text of `/etc/passwd`, or an id.
-pub fn account_id(passwd: &str, account: &str) -> Option<u32> {
-    let mut entries = passwd.lines().filter_map(|line| line.split(':').next_tuple());
-    entries.find(|(name, _, _)| *name == account).map_or(account, |(_, _, id)| id).parse().ok()
-}
-
 /// This account has all data of etcd anyway.
 fn is_etcd_account(uid: u32) -> bool {
-    std::fs::read_to_string("/etc/passwd").is_ok_and(|passwd| account_id(&passwd, "etcd") == Some(uid))
+    Accounts::of_this_host().uid_of("etcd") == Some(uid)
 }
 
 /// Returns whether an account of this host, other than `nobody`, has this id.
 fn has_account(uid: u32) -> bool {
-    let passwd = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
-    uid != NOBODY && passwd.lines().any(|line| line.split(':').nth(2) == Some(&uid.to_string()))
+    uid != NOBODY && Accounts::of_this_host().name_of(uid).is_some()
 }
 
 fn is_owner_of_state(uid: u32) -> bool {

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::endpoint::task::OpenConnections;
 use super::host::clients::next_pause;
-use super::host::reading::{BlockingState, HostDemand};
+use super::host::reading::HostDemand;
 use super::host::{ClientReaders, HostPoller};
 use super::kubernetes::KubernetesProbe;
 use super::local::LocalPoller;
@@ -21,6 +21,7 @@ use super::options::HUNG_TIMEOUT;
 use crate::etcd::Connection;
 use crate::host::{ConsumerReader, HostFiles};
 use crate::model::{ClusterEvidence, ClusterView, Endpoint, MemberId, MemberState};
+use crate::os::blocking::BlockingState;
 
 /// Some heartbeats of a cluster with a long election timeout.
 const MAX_MESSAGE_AGE: SignedDuration = SignedDuration::from_secs(2);

@@ -22,9 +22,10 @@ use crate::model::host::clients::ClientLoad;
 use crate::model::host::usage::HostUsage;
 use crate::model::host::{HostValue, MemberHost, TIMED_OUT};
 use crate::model::{ClusterEvidence, ClusterView};
+use crate::os::blocking::BlockingState;
 use clients::ClientMeter;
 use logs::LogPoller;
-use reading::{BlockingState, HostDemand, READ_TIMEOUT, RowKey, key_of};
+use reading::{HostDemand, READ_TIMEOUT, RowKey, key_of};
 
 pub(super) type ClientReaders = BlockingState<HashMap<RowKey, (ConnectionReader, ClientMeter)>>;
 type ClientReadings = HashMap<RowKey, Arc<HostValue<Vec<ClientLoad>>>>;

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::endpoint::peer_port::PeerPort;
-use super::host::reading::{BlockingState, HostDemand};
+use super::host::reading::HostDemand;
 use super::memory::{
     Comparison, MemoryFile, PollRound, PolledRecord, RememberedInstallation, remembered_installation,
 };
@@ -42,6 +42,7 @@ use crate::model::{
     ClusterEvidence, ClusterView, Endpoint, MemberId, MemberState, MemberView, UntrustedText,
 };
 use crate::os::activity::unless_stalled;
+use crate::os::blocking::BlockingState;
 use crate::os::{IS_LINUX, mounts, stored};
 use peer_links::LinkReader;
 use peer_ports::{needs_probes, probe_peers};

@@ -19,6 +19,7 @@ use crate::host::binaries::Binaries;
 use crate::host::child;
 use crate::model::{Bytes, Endpoint};
 use crate::os::files;
+use crate::os::runner;
 
 const START_TIMEOUT: Duration = Duration::from_secs(180);
 /// A member gets this time to exit after SIGTERM.
@@ -270,7 +271,7 @@ impl Sandbox {
         let errors = log.try_clone().map_err(SandboxError::host("cannot open a member's log"))?;
         command.args(&member.args).stdin(Stdio::null()).stdout(log).stderr(errors);
         let child =
-            child::spawn(command).map_err(SandboxError::host(format!("cannot start {}", member.name)))?;
+            runner::spawn(command).map_err(SandboxError::host(format!("cannot start {}", member.name)))?;
         member.child = Some(child);
         Ok(())
     }
@@ -440,7 +441,7 @@ impl SandboxMember {
 
     /// Returns false also if the process exited by itself.
     pub(crate) fn is_running(&self) -> bool {
-        self.child.as_ref().is_some_and(|child| !child::has_exited(child))
+        self.child.as_ref().is_some_and(|child| !runner::has_exited(child))
     }
 
     /// Returns `None` if the member does not run.

@@ -4,6 +4,7 @@ mod by_hand;
 mod copies;
 mod empty_start;
 mod full_disk;
+mod hung_programs;
 mod lost_data;
 mod member_down;
 mod misleading_majority;

@@ -9,8 +9,6 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc;
-use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use itertools::Itertools;
@@ -20,6 +18,7 @@ use crate::host::files::{HostFiles, free_space, lacks_inodes, resolve};
 use crate::host::process::trust::mount_of;
 use crate::model::Bytes;
 use crate::model::host::full_disk::{FullDisk, LOW_SPACE};
+use crate::os::blocking::BlockingState;
 use crate::os::mounts::read_mounts;
 use open_files::read_open_files;
 use search::{Search, SearchResult};
@@ -37,7 +36,7 @@ const MAX_CHANGE: u64 = 16 << 20;
 #[derive(Debug, Default)]
 pub(in crate::host) struct FullDiskReader {
     last: BTreeMap<PathBuf, (Instant, Bytes, SearchResult)>,
-    thread: Option<JoinHandle<()>>,
+    searches: BlockingState<()>,
 }
 
 impl FullDiskReader {
@@ -99,26 +98,10 @@ impl FullDiskReader {
         {
             return result.clone();
         }
-        let result = self.run(TIMEOUT, move || search.run(read_open_files(&proc, &search.mount, MAX_TIME)));
+        let run = move |(): &mut ()| search.run(read_open_files(&proc, &search.mount, MAX_TIME));
+        let result = self.searches.run_blocking(TIMEOUT, run).unwrap_or_default();
         self.last.insert(mount_point, (Instant::now(), free, result.clone()));
         result
-    }
-
-    /// Returns an empty result after `timeout`, and while an earlier search hangs.
-    fn run(
-        &mut self,
-        timeout: Duration,
-        search: impl FnOnce() -> SearchResult + Send + 'static,
-    ) -> SearchResult {
-        if self.thread.as_ref().is_some_and(|thread| !thread.is_finished()) {
-            return SearchResult::default();
-        }
-        let (sender, receiver) = mpsc::channel();
-        let work = move || drop(sender.send(search()));
-        let thread = thread::Builder::new().name("disk search".into()).spawn(work).ok();
-        let result = receiver.recv_timeout(timeout);
-        self.thread = if result.is_ok() { None } else { thread };
-        result.unwrap_or_default()
     }
 }
 

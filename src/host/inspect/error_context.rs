@@ -44,11 +44,8 @@ fn describe_path(host: &HostFiles, path: &Path) -> Option<String> {
         parent if found != path => format!("{} does not exist; {parent}", quoted_path(path)),
         name => name,
     };
-    let passwd = host.read("/etc/passwd").unwrap_or_default();
-    let uid = stat.uid().to_string();
-    let mut accounts = passwd.lines().filter_map(|line| line.split(':').next_tuple());
-    let user = accounts.find(|(_, _, id)| *id == uid).map(|(name, _, _)| name);
-    let mut line = format!("{name}: owner {}, mode {:o}", user.unwrap_or(&uid), stat.mode() & 0o777);
+    let owner = host.accounts().name_or_id(stat.uid());
+    let mut line = format!("{name}: owner {owner}, mode {:o}", stat.mode() & 0o777);
     let mounts = MountInfos::from_read(host.read("/proc/self/mountinfo").unwrap_or_default().as_bytes());
     let real = resolve(found);
     let mounts = mounts.into_iter().flatten().filter(|mount| real.starts_with(&mount.mount_point));

@@ -22,6 +22,7 @@ use crate::model::host::local_etcd::{DeniedFile, FileRepair, LocalEtcd, Unmounte
 use crate::model::installation::InstallationKind;
 use crate::model::log::Cause;
 use crate::model::text::{quoted_path, shell_quoted};
+use crate::os::Accounts;
 
 const READ: u32 = 4;
 const WRITE: u32 = 2;
@@ -64,15 +65,17 @@ struct ServiceAccount {
 
 impl ServiceAccount {
     /// `user` is a name or an id. Returns `None` for root.
-    fn read(host: &HostFiles, passwd: &str, user: &str) -> Option<Self> {
-        let (name, _, uid, gid) = rows(passwd).find(|(name, _, uid, _)| *name == user || *uid == user)?;
-        let of_unit = ["Group", "SupplementaryGroups"].map(|key| unit_values(host, key)).concat().join(" ");
-        let groups = host.read("/etc/group").unwrap_or_default();
-        let groups = rows(&groups).filter(|(group, _, _, users)| {
-            users.split(',').contains(&name) || of_unit.split(' ').contains(group)
-        });
-        let groups = groups.map(|(_, _, id, _)| id).chain([gid]).filter_map(|id| id.parse().ok()).collect();
-        Some(Self { name: name.into(), uid: uid.parse().ok().filter(|uid| *uid != 0)?, groups })
+    fn read(host: &HostFiles, user: &str) -> Option<Self> {
+        let Accounts { users, groups } = host.accounts();
+        let user = users.into_iter().find(|found| found.name == user || user.parse() == Ok(found.uid))?;
+        if user.uid == 0 {
+            return None;
+        }
+        let of_unit = ["Group", "SupplementaryGroups"].map(|key| unit_values(host, key)).concat();
+        let of_unit = of_unit.iter().flat_map(|names| names.split(' ')).collect_vec();
+        let groups = groups.iter().filter(|g| g.members.contains(&user.name) || of_unit.contains(&&*g.name));
+        let groups = groups.map(|group| group.gid).chain([user.gid]).collect();
+        Some(Self { name: user.name, uid: user.uid, groups })
     }
 
     fn can_use(&self, stat: &Metadata, access: u32) -> bool {
@@ -189,7 +192,7 @@ pub(super) fn user_with_access(host: &HostFiles, setup: &EtcdSetup, paths: &[Pat
     if setup.kind != InstallationKind::Systemd {
         return None;
     }
-    let account = ServiceAccount::read(host, &host.read("/etc/passwd").ok()?, &unit_user(host)?)?;
+    let account = ServiceAccount::read(host, &unit_user(host)?)?;
     for path in paths {
         let access = if is_file_of_setting(setup, path) { READ } else { READ | WRITE };
         if !account.can_reach(&host.path(path), access) {
@@ -240,8 +243,7 @@ pub(super) fn denied_file(host: &HostFiles, setup: &EtcdSetup) -> Option<DeniedF
     if setup.kind != InstallationKind::Systemd {
         return None;
     }
-    let passwd = host.read("/etc/passwd").ok()?;
-    let account = ServiceAccount::read(host, &passwd, &unit_user(host)?)?;
+    let account = ServiceAccount::read(host, &unit_user(host)?)?;
     // The data directory can also have files of other programs.
     let mut needs = vec![
         (setup.path("data-dir"), Need::Directory),
@@ -256,7 +258,7 @@ pub(super) fn denied_file(host: &HostFiles, setup: &EtcdSetup) -> Option<DeniedF
         let Some(path) = path else { continue };
         found.extend(account.check(&host.path(path), need));
     }
-    first_denied(account, &passwd, &found)
+    first_denied(host, account, &found)
 }
 
 /// etcd treats a WAL directory that it may not read as empty, and logs an error of a member without data.
@@ -276,27 +278,25 @@ pub(super) fn explain_unseen_wal(host: &HostFiles, db: &Path, wal: &Path, etcd: 
 
 /// etcd opens its db before it looks for its WAL, so the owner of the db stands for its user.
 fn denied_wal(host: &HostFiles, db: &Path, wal: &Path) -> Option<DeniedFile> {
-    let passwd = host.read("/etc/passwd").ok()?;
-    let account = ServiceAccount::read(host, &passwd, &db.metadata().ok()?.uid().to_string())?;
+    let account = ServiceAccount::read(host, &db.metadata().ok()?.uid().to_string())?;
     if account.can_use(&wal.metadata().ok()?, READ) || wal_files(wal).ok()?.is_empty() {
         return None;
     }
     let found = account.check(wal, Need::Tree);
-    first_denied(account, &passwd, &found)
+    first_denied(host, account, &found)
 }
 
 fn first_denied(
+    host: &HostFiles,
     account: ServiceAccount,
-    passwd: &str,
     found: &[(PathBuf, Vec<FileRepair>)],
 ) -> Option<DeniedFile> {
     let (file, _) = found.first()?;
     let stat = file.metadata().ok()?;
-    let uid = stat.uid().to_string();
     Some(DeniedFile {
         user: account.name.into(),
         path: quoted_path(file).into(),
-        owner: rows(passwd).find(|row| row.2 == uid).map_or(uid.as_str(), |row| row.0).into(),
+        owner: host.accounts().name_or_id(stat.uid()).into(),
         mode: stat.mode() & 0o777,
         repair: found.iter().map(|(_, steps)| steps.clone()).unique().concat(),
     })
@@ -312,10 +312,6 @@ pub(crate) fn unmounted_files(host: &HostFiles, setup: &EtcdSetup) -> Vec<Unmoun
             mount: setup.container.as_ref().and_then(|c| c.mount_with(path)),
         })
         .collect()
-}
-
-fn rows(text: &str) -> impl Iterator<Item = (&str, &str, &str, &str)> {
-    text.lines().filter_map(|line| line.split(':').next_tuple())
 }
 
 #[cfg(test)]

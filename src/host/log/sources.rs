@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use itertools::Itertools;
 use jiff::tz::TimeZone;
@@ -18,10 +19,13 @@ use crate::host::settings::container::Container;
 use crate::host::settings::setup::EtcdSetup;
 use crate::model::host::local_etcd::OomKills;
 use crate::model::log::LogReport;
+use crate::os::runner::ProgramCall;
 use crate::os::{PathRule, mounts, programs};
 
 /// A crash of Go can print the stacks of all goroutines after its cause.
 const MAX_READ: u64 = 1 << 20;
+/// The search in a large journal on a slow disk takes seconds.
+const JOURNAL_TIMEOUT: Duration = Duration::from_secs(20);
 const JOURNAL_DIRECTORY: &str = "/var/log/journal";
 const JOURNALCTL: [&str; 3] = ["/usr/local/bin/journalctl", "/usr/bin/journalctl", "/bin/journalctl"];
 
@@ -38,7 +42,7 @@ pub(super) fn journal(filter: &[&str]) -> Option<String> {
     // The environment of etcdtop can contain passwords.
     command.env_clear();
     command.args(["--quiet", "--all", "--utc", "--output=short-iso-precise", "--lines=3000"]).args(filter);
-    Some(String::from_utf8_lossy(&command.output().ok()?.stdout).into_owned())
+    Some(ProgramCall::new(command, JOURNAL_TIMEOUT).output_blocking().ok()?.stdout)
 }
 
 /// Returns the last files of a container. The kubelet writes one for each start, and numbers them from 0.

@@ -22,9 +22,11 @@ use crate::model::UntrustedText;
 use crate::model::host::local_etcd::{SupervisorReport, UnitState};
 use crate::model::units::time_between;
 use crate::os::programs;
+use crate::os::runner::ProgramCall;
 
 /// The kubelet tries again within five minutes.
 const MAX_START_ERROR_AGE: Duration = Duration::from_secs(360);
+const SYSTEMD_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_FILE_LINES: usize = 300;
 /// Errors with these words follow from the missing etcd.
 const RESULTS: [&str; 7] = [
@@ -58,7 +60,7 @@ struct FoundError {
     file: Option<&'static str>,
 }
 
-/// Returns `None` if systemd does not run, or does not start this kind.
+/// Returns `None` if systemd does not respond, or does not start this kind.
 pub(crate) fn read_supervisor(
     host: &HostFiles,
     setup: &EtcdSetup,
@@ -67,8 +69,9 @@ pub(crate) fn read_supervisor(
     let (unit, files) = setup.kind.supervisor();
     let unit = setup.unit.as_deref().or(unit)?;
     let mut command = SYSTEMCTL.iter().find_map(|path| programs::command(&host.path(path)).ok())?;
-    let output = command.env_clear().args(["is-active", unit]).output().ok()?;
-    let state = String::from_utf8_lossy(&output.stdout).trim().parse().ok()?;
+    command.env_clear().args(["is-active", unit]);
+    let state =
+        ProgramCall::new(command, SYSTEMD_TIMEOUT).output_blocking().ok()?.stdout.trim().parse().ok()?;
     let mut report = SupervisorReport { unit: unit.into(), state, errors: Vec::new(), file: None };
     let mut errors = Vec::new();
     for (rank, text) in journal_errors(&read_journal(&report), state) {

@@ -1,9 +1,7 @@
 //! Asks the Docker and the Podman of root. The engines of other users and of other hosts are never asked.
 
-use std::io::{Read, Seek};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use jiff::Timestamp;
 use serde_json::Value;
@@ -12,7 +10,8 @@ use super::procfs::HostProcess;
 use crate::host::files::{HostFiles, responding_entries};
 use crate::host::settings::container::Container;
 use crate::model::installation::InstallationKind;
-use crate::os::{files, memory_file, programs};
+use crate::os::runner::ProgramCall;
+use crate::os::{files, programs};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_OUTPUT: u64 = 16 << 20;
@@ -35,21 +34,10 @@ fn run(engine: InstallationKind, args: &[&str], streams: Streams) -> Option<Stri
     // The environment of etcdtop can contain passwords, and can select the engine of another host.
     command.env_clear().env("DOCKER_HOST", format!("unix://{DOCKER_SOCKET}"));
     command.env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
-    let mut output = memory_file("output").ok()?;
-    let errors = if streams == Streams::Output { Stdio::null() } else { output.try_clone().ok()?.into() };
-    command.args(args).stdin(Stdio::null()).stdout(output.try_clone().ok()?).stderr(errors);
-    let (mut child, start) = (command.spawn().ok()?, Instant::now());
-    while child.try_wait().ok()?.is_none() {
-        if start.elapsed() > TIMEOUT {
-            // It may have exited in the meantime.
-            let _ = child.kill().and_then(|()| child.wait());
-            return None;
-        }
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    let mut bytes = Vec::new();
-    output.rewind().and_then(|()| output.take(MAX_OUTPUT).read_to_end(&mut bytes)).ok()?;
-    Some(String::from_utf8_lossy(&bytes).into_owned())
+    command.args(args);
+    let joins_errors = streams == Streams::OutputAndErrors;
+    let call = ProgramCall { joins_errors, max_size: MAX_OUTPUT, ..ProgramCall::new(command, TIMEOUT) };
+    Some(call.output_blocking().ok()?.stdout)
 }
 
 /// Returns the file of Docker's default driver for logs.

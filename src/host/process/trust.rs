@@ -23,7 +23,7 @@ use crate::host::files::{HostFiles, resolve, resolve_unless_hung};
 use crate::host::settings::unit::unit_user;
 use crate::model::installation::InstallationKind;
 use crate::os::mounts::{self, read_mounts};
-use crate::os::{PathRule, account_id, is_caller};
+use crate::os::{PathRule, is_caller};
 
 /// Packages and k0s create these accounts. The API server has all rights in etcd.
 const ACCOUNTS: [&str; 2] = ["etcd", "kube-apiserver"];
@@ -198,10 +198,8 @@ impl HostTrust {
 }
 
 fn configured_accounts(host: &HostFiles) -> Vec<u32> {
-    let passwd = host.read("/etc/passwd").unwrap_or_default();
-    let of_unit = unit_user(host);
-    let accounts = ACCOUNTS.into_iter().chain(of_unit.as_deref());
-    accounts.filter_map(|account| account_id(&passwd, account)).collect()
+    let (accounts, of_unit) = (host.accounts(), unit_user(host));
+    ACCOUNTS.into_iter().chain(of_unit.as_deref()).filter_map(|account| accounts.uid_of(account)).collect()
 }
 
 fn configured_directories(host: &HostFiles) -> Vec<PathBuf> {

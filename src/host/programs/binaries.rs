@@ -2,10 +2,15 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use super::child::child_command;
 use crate::model::text::shell_quoted;
+use crate::os::runner::ProgramCall;
 use crate::os::{files, mounts, programs};
+
+/// The first start reads a large program from a disk that may be slow.
+pub(super) const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The programs of one release of etcd. Only `etcd` is known to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,9 +132,10 @@ impl Binaries {
     /// Fails if `etcd` does not run or does not print its version.
     pub(crate) fn new(etcd: PathBuf, etcdutl: Option<PathBuf>) -> Result<Self, BinariesError> {
         let mut command = child_command(None, &etcd).map_err(BinariesError::Program)?;
-        let output = command.arg("--version").output().map_err(|e| BinariesError::Start(etcd.clone(), e))?;
-        let text = String::from_utf8_lossy(&output.stdout);
-        let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: "));
+        command.arg("--version");
+        let output = ProgramCall::new(command, VERSION_TIMEOUT).output_blocking();
+        let output = output.map_err(|e| BinariesError::Start(etcd.clone(), e))?;
+        let version = output.stdout.lines().find_map(|line| line.strip_prefix("etcd Version: "));
         let version = version.ok_or_else(|| BinariesError::NoVersion(etcd.clone()))?.trim().to_owned();
         Ok(Self { etcdctl: etcd.with_file_name("etcdctl"), etcdutl, version, etcd })
     }

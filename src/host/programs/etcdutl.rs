@@ -12,9 +12,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::process::geteuid;
-use tokio::time::timeout;
 
-use super::binaries::{Binaries, BinariesError};
+use super::binaries::{Binaries, BinariesError, VERSION_TIMEOUT};
 use super::child::{self, ChildError, child_command};
 use crate::advice::installation::layout::MANIFEST_DIRECTORY;
 use crate::host::data::directory::DataDir;
@@ -24,6 +23,7 @@ use crate::host::settings::manifest::PodManifest;
 use crate::host::settings::reader::SettingsError;
 use crate::host::settings::static_pods::{ETCD, StaticPods};
 use crate::model::version::{Release, minor_release};
+use crate::os::runner::ProgramCall;
 use crate::os::{PathRule, files, memory_file, mounts, programs};
 
 const CONTAINERD_TIMEOUT: Duration = Duration::from_secs(60);
@@ -184,9 +184,10 @@ impl Etcdutl {
 
     fn check_release(mut self, needed: Release) -> Result<Self, ProgramError> {
         let label = self.label;
-        let output = child_command(None, &self.path)?.arg("version").output();
-        let output = output.map_err(|reason| ChildError::Start { program: label.clone(), reason })?;
-        let text = String::from_utf8_lossy(&output.stdout);
+        let mut command = child_command(None, &self.path)?;
+        command.arg("version");
+        let output = ProgramCall::new(command, VERSION_TIMEOUT).output_blocking();
+        let text = output.map_err(|reason| ChildError::Start { program: label.clone(), reason })?.stdout;
         let release = text.lines().find_map(|line| Release::parse(line.strip_prefix("etcdutl version: ")?));
         let Some(release) = release else { return Err(ProgramError::NoVersion { label }) };
         if (release.0, release.1) != (needed.0, needed.1) || release < needed {
@@ -305,8 +306,12 @@ async fn copy_from_image(
 async fn run_ctr(ctr: &Path, args: [&str; 2], mount_point: &Path) -> Result<String, ProgramError> {
     let mut command = child_command(None, ctr)?;
     command.args(["--namespace=k8s.io", "images"]).args(args).arg(mount_point);
-    let finished = timeout(CONTAINERD_TIMEOUT, child::run(command)).await;
-    Ok(finished.map_err(|_| ProgramError::ContainerdTimeout)??)
+    match child::run(command, CONTAINERD_TIMEOUT).await {
+        Err(ChildError::Start { reason, .. }) if reason.kind() == io::ErrorKind::TimedOut => {
+            Err(ProgramError::ContainerdTimeout)
+        }
+        result => Ok(result?),
+    }
 }
 
 /// Child processes can open this path too. Unlike a process id, an open file cannot pass to another process.

@@ -14,6 +14,7 @@ use crate::host::binaries::{BinariesError, cache_directory};
 use crate::host::child;
 use crate::model::Endpoint;
 use crate::model::endpoint::Transport;
+use crate::os::runner;
 use crate::os::{files, programs};
 use crate::sandbox::{SandboxError, free_ports, parse_endpoint};
 
@@ -80,7 +81,7 @@ impl LabPrometheus {
         let mut command = child::child_command(launcher, program).map_err(SandboxError::Program)?;
         // In its own process group, so that Ctrl-C in the terminal does not reach it.
         command.process_group(0).args(args).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        let child = child::spawn(command).map_err(SandboxError::host("cannot start Prometheus"))?;
+        let child = runner::spawn(command).map_err(SandboxError::host("cannot start Prometheus"))?;
         let server = Self { url: format!("http://127.0.0.1:{port}"), child };
         let endpoint = parse_endpoint(&server.url)?;
         let dialer = Dialer::new(ConnectionOptions::default(), std::slice::from_ref(&endpoint));
@@ -92,7 +93,7 @@ impl LabPrometheus {
             if reply.is_ok_and(|reply| reply.status.is_success()) {
                 return Ok(server);
             }
-            if child::has_exited(&server.child) || Instant::now() > deadline {
+            if runner::has_exited(&server.child) || Instant::now() > deadline {
                 let log = files::read_to_string(&log_path).unwrap_or_default();
                 let log = log.lines().last().unwrap_or_default().to_owned();
                 return Err(SandboxError::NotReady {

@@ -9,10 +9,10 @@ use itertools::Itertools;
 use tokio::time::sleep;
 
 use crate::etcd::{ConnectionOptions, Dialer};
-use crate::host::child::{self, KillOnDrop};
 use crate::lab::error::ActionError::Impossible;
 use crate::lab::error::ActionResult;
 use crate::model::Endpoint;
+use crate::os::runner::KillOnDrop;
 use crate::os::set_process_name;
 use crate::sandbox::{Sandbox, parse_endpoint};
 
@@ -30,7 +30,7 @@ pub(crate) fn start(cluster: &Sandbox, name: &str, prefix: &str) -> ActionResult
     let mut command = cluster.command(program)?;
     command.args([READER_ARGUMENT, name, cluster.members()[0].client.raw(), prefix]);
     command.process_group(0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    Ok(KillOnDrop(child::spawn(command)?))
+    Ok(KillOnDrop::spawn(command)?)
 }
 
 /// Reads until the process is killed. `args` are its name, an endpoint and a prefix.

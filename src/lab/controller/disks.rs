@@ -4,10 +4,10 @@ use std::process::Stdio;
 
 use super::clients::wait_until;
 use super::parts::LabController;
-use crate::host::child::{self, KillOnDrop};
 use crate::lab::actions::{FSYNC_DELAY, MemberSlot};
 use crate::lab::error::ActionError::{Impossible, NotRunning};
 use crate::lab::error::ActionResult;
+use crate::os::runner::KillOnDrop;
 use crate::os::{files, programs};
 
 const NO_STRACE: &str = "a slow disk needs strace, which is not in PATH. Install it, and try again";
@@ -25,9 +25,9 @@ impl LabController {
         command.arg(format!("inject=fdatasync,fsync:delay_enter={}", FSYNC_DELAY.as_micros()));
         command.arg("-p").arg(pid.to_string());
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        let strace = KillOnDrop(child::spawn(command)?);
-        let is_attached = || tracer_of(pid) == Some(strace.0.id());
-        wait_until("strace has attached to etcd", || is_attached() || child::has_exited(&strace.0)).await?;
+        let strace = KillOnDrop::spawn(command)?;
+        let is_attached = || tracer_of(pid) == strace.id();
+        wait_until("strace has attached to etcd", || is_attached() || strace.has_exited()).await?;
         if !is_attached() {
             return Err(Impossible(NO_PTRACE));
         }
@@ -44,7 +44,7 @@ impl LabController {
     /// strace exits with the process that it traces.
     pub(super) fn has_slow_disk(&self, index: usize) -> bool {
         self.cluster.is_running(index)
-            && self.fsync_tracers.get(&index).is_some_and(|strace| !child::has_exited(&strace.0))
+            && self.fsync_tracers.get(&index).is_some_and(|strace| !strace.has_exited())
     }
 }
 

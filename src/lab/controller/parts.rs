@@ -8,7 +8,6 @@ use tokio::sync::watch;
 
 use super::network::LabNetwork;
 use crate::host::binaries::Binaries;
-use crate::host::child::KillOnDrop;
 use crate::lab::actions::{MemberSlot, SlotAssignment, UPGRADE_FROM, UPGRADE_TO};
 use crate::lab::clients::consumer::WatchClient;
 use crate::lab::clients::load::Load;
@@ -16,6 +15,7 @@ use crate::lab::clients::write_probe::WriteProbes;
 use crate::lab::diagrams::LabDiagrams;
 use crate::lab::scenario::{ProxyMode, ScenarioCluster};
 use crate::model::{Bytes, ClusterEvidence, Endpoint};
+use crate::os::runner::KillOnDrop;
 use crate::sandbox::{Sandbox, SandboxError, SandboxOptions, free_ports, parse_endpoint};
 
 /// etcd has this quota without `--quota-backend-bytes`.

@@ -10,6 +10,7 @@ use crate::lab::clients::fill_data::WAIT_TIMEOUT;
 use crate::lab::error::ActionError::Impossible;
 use crate::lab::error::{ActionError, ActionResult};
 use crate::model::{MemberId, MemberStatus};
+use crate::os::runner::NO_LIMIT;
 
 impl LabController {
     pub(super) async fn member_status(&self, slot: MemberSlot) -> ActionResult<MemberStatus> {
@@ -69,7 +70,8 @@ impl LabController {
             command.arg(format!("--cacert={}", ca.display()));
         }
         command.args(args);
-        Ok(child::run(command).await?)
+        // etcdctl has its own limits.
+        Ok(child::run(command, NO_LIMIT).await?)
     }
 
     /// Returns the hex id of a member from `etcdctl member list`.

@@ -1,12 +1,11 @@
 //! The operations in the journal of a cluster, and what later plans learn from them.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::io::{BufRead, BufReader};
 use std::mem::discriminant;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc;
 use std::time::Duration;
-use std::{fs, thread};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -345,16 +344,6 @@ impl SnapshotPresence {
 /// Returns whether a file surely does not exist. A disk that hangs does not tell.
 fn is_gone(file: &Path) -> bool {
     file.is_absolute() && mounts::is_responding(file) && matches!(file.try_exists(), Ok(false))
-}
-
-/// Calls a function that may hang, for example on a network disk. Returns `None` after `limit`.
-pub(crate) fn call_with_timeout<T: Send + 'static>(
-    limit: Duration,
-    call: impl FnOnce() -> T + Send + 'static,
-) -> Option<T> {
-    let (sender, result) = mpsc::channel();
-    thread::spawn(move || sender.send(call()));
-    result.recv_timeout(limit).ok()
 }
 
 fn cluster_of(entry: &fs::DirEntry) -> Option<ClusterId> {

@@ -5,13 +5,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use itertools::Itertools;
 use rustix::io::Errno;
 
 use crate::host::host_name;
 use crate::model::ClusterId;
 use crate::model::text::printable;
-use crate::os::files;
+use crate::os::{Accounts, files};
 
 pub(super) fn path_of(directory: &Path, cluster: ClusterId) -> PathBuf {
     directory.join(format!("{cluster}.jsonl"))
@@ -69,10 +68,8 @@ pub(crate) fn current_user(env: &dyn Fn(&str) -> Option<String>) -> String {
 
 /// Returns a text such as `uid 1000` for an account without a name, as in many containers.
 fn account_name(uid: u32) -> String {
-    let passwd = files::read_to_string("/etc/passwd").unwrap_or_default();
-    let mut accounts = passwd.lines().filter_map(|line| line.split(':').next_tuple());
-    match accounts.find(|(_, _, id)| id.parse() == Ok(uid)) {
-        Some((name, _, _)) => name.to_owned(),
+    match Accounts::of_this_host().name_of(uid) {
+        Some(name) => name.to_owned(),
         None if uid == 0 => "root".into(),
         None => format!("uid {uid}"),
     }

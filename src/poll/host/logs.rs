@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use jiff::Timestamp;
 use tokio::time::Instant;
 
-use super::reading::{BlockingState, HostDemand, READ_TIMEOUT, RowKey, key_of};
+use super::reading::{HostDemand, READ_TIMEOUT, RowKey, key_of};
 use crate::host::{HostProcess, LogFollower, LogSearch, LogTail};
 use crate::kubectl::{KubectlError, read_log_since, read_recent_runs};
 use crate::model::host::pods::{KubeContext, PodReport};
@@ -19,6 +19,7 @@ use crate::model::member::MemberLog;
 use crate::model::metrics::NOW;
 use crate::model::units::time_between;
 use crate::model::{ClusterEvidence, ClusterView, Severity};
+use crate::os::blocking::BlockingState;
 
 const MAX_PODS: usize = 7;
 

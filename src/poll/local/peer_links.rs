@@ -13,7 +13,8 @@ use crate::model::endpoint::parse_urls;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::peer_link::PeerLink;
 use crate::model::{ClusterView, Endpoint, UntrustedText};
-use crate::poll::host::reading::{BlockingState, READ_TIMEOUT};
+use crate::os::blocking::BlockingState;
+use crate::poll::host::reading::READ_TIMEOUT;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct LinkReader {

@@ -26,9 +26,9 @@ use crate::host::{HostFiles, is_same_file, missing_mount_of_new_directory};
 use crate::model::text::shell_quoted;
 use crate::model::units::short_duration;
 use crate::model::{Part, Sentence, sentence};
-use crate::ops::journal::history::call_with_timeout;
 use crate::ops::operations::snapshot::copy::copy_snapshot;
 use crate::os::activity::Activity;
+use crate::os::blocking::call_with_timeout;
 use crate::os::signals::Signals;
 use crate::os::{programs, require_linux};
 use crate::snapshot::{

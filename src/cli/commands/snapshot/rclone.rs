@@ -7,16 +7,16 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use color_eyre::Result;
-use color_eyre::eyre::{OptionExt, bail, ensure};
+use color_eyre::eyre::{bail, ensure};
 use itertools::Itertools;
 use jiff::Timestamp;
-use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::AsyncReadExt;
-use tokio::process::{Child, ChildStdout, Command};
+use tokio::net::unix::pipe::Receiver;
 
 use crate::host::child::child_command;
 use crate::model::Bytes;
 use crate::ops::operations::snapshot::copy::{COPY_DIFFERS, checksum, file_checksum};
+use crate::os::runner::{self, NO_LIMIT, Output, ProgramCall};
 use crate::os::{files, memory_file, programs};
 
 const EXIT_DIRECTORY_NOT_FOUND: i32 = 3;
@@ -105,24 +105,11 @@ impl Remote<'_> {
     }
 }
 
-async fn read_text(output: ChildStdout) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    output.take(MAX_TEXT_SIZE).read_to_end(&mut bytes).await?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+async fn read_text(output: Receiver) -> io::Result<String> {
+    runner::read_text(output, MAX_TEXT_SIZE).await
 }
 
-/// Kills rclone and its children, such as ssh, if the copy is cancelled.
-struct RcloneProcess(Child);
-
-impl Drop for RcloneProcess {
-    fn drop(&mut self) {
-        if let Some(group) = self.0.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
-            let _ = kill_process_group(group, Signal::KILL);
-        }
-    }
-}
-
-async fn run<T>(args: &[&str], read: impl AsyncFnOnce(ChildStdout) -> io::Result<T>) -> Result<T> {
+async fn run<T>(args: &[&str], read: impl AsyncFnOnce(Receiver) -> io::Result<T>) -> Result<T> {
     run_with_input(args, Stdio::null(), read).await
 }
 
@@ -130,24 +117,18 @@ async fn run<T>(args: &[&str], read: impl AsyncFnOnce(ChildStdout) -> io::Result
 async fn run_with_input<T>(
     args: &[&str],
     input: Stdio,
-    read: impl AsyncFnOnce(ChildStdout) -> io::Result<T>,
+    read: impl AsyncFnOnce(Receiver) -> io::Result<T>,
 ) -> Result<T> {
-    // The file is in memory, because a container may have no writable /tmp.
-    let mut errors = memory_file("rclone")?;
     ensure!(!programs::in_path("rclone").is_empty(), "rclone is not in PATH: install it");
     let rclone = programs::find("rclone")?;
-    let mut command = Command::from(child_command(Some(&programs::etcdtop()?), &rclone)?);
-    command.args(args).env("RCLONE_ASK_PASSWORD", "false").env_remove("RCLONE_PROGRESS").process_group(0);
-    command.stdin(input).stdout(Stdio::piped()).stderr(errors.try_clone()?);
-    let mut process = RcloneProcess(command.spawn()?);
-    let output = read(process.0.stdout.take().ok_or_eyre("rclone has no output")?).await?;
-    let status = process.0.wait().await?;
+    let mut command = child_command(Some(&programs::etcdtop()?), &rclone)?;
+    command.args(args).env("RCLONE_ASK_PASSWORD", "false").env_remove("RCLONE_PROGRESS");
+    let call = ProgramCall { input, ..ProgramCall::new(command, NO_LIMIT) };
+    let Output { status, stdout, stderr } = call.stream(|stdout| read(stdout)).await?;
     if status.success() || (args[0] == "lsf" && status.code() == Some(EXIT_DIRECTORY_NOT_FOUND)) {
-        return Ok(output);
+        return Ok(stdout);
     }
-    errors.rewind()?;
-    let text = io::read_to_string(errors).unwrap_or_default();
-    bail!("rclone {} failed: {}", args[0], text.trim().lines().last().unwrap_or(&status.to_string()))
+    bail!("rclone {} failed: {}", args[0], stderr.trim().lines().last().unwrap_or(&status.to_string()))
 }
 
 const HIDDEN: &str = "***";

@@ -25,13 +25,13 @@ use crate::config::{OutputFormat, Settings, snapshot_dir};
 use crate::host::{HostFiles, missing_mount_of_new_directory};
 use crate::model::text::quoted_path;
 use crate::model::{ClusterEvidence, ClusterId, sentence};
-use crate::ops::journal::history::call_with_timeout;
 use crate::ops::journal::operation::Operation;
 use crate::ops::operations::snapshot::drill_check::DrillOutcome;
 use crate::ops::plan::conditions::Refusal;
 use crate::ops::plan::planner::PlanError;
 use crate::ops::plan::run_options::RunOptions;
 use crate::ops::plan::{CheckResult, PlanRequest, PreflightCheck, VerifyLevel};
+use crate::os::blocking::call_with_timeout;
 use crate::os::files::directory_of;
 use crate::os::require_linux;
 use crate::snapshot::{

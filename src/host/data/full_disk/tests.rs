@@ -122,17 +122,3 @@ fn open_files_have_their_process_also_if_they_are_deleted_or_beyond_the_limit() 
         assert!(matches!(result.large_files[1].kind, LargeFileKind::Deleted(_)));
     }
 }
-
-#[test]
-fn search_that_hangs_gives_an_incomplete_result_and_gets_no_second_thread() {
-    let mut reader = FullDiskReader::default();
-    let complete = || SearchResult { is_complete: true, ..SearchResult::default() };
-    let (_sender, never) = mpsc::channel::<()>();
-    let hang = move || {
-        let _ = never.recv();
-        complete()
-    };
-    assert!(reader.run(Duration::MAX, complete).is_complete);
-    assert!(!reader.run(Duration::ZERO, hang).is_complete);
-    assert!(!reader.run(Duration::MAX, complete).is_complete);
-}
