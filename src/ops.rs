@@ -4,6 +4,7 @@
 //! - [`engine`] runs a confirmed plan in the background, step by step.
 //! - [`lock`] keeps other processes from changing the cluster meanwhile.
 //! - `event` and `outcome` say what happens. [`journal`] stores that, and reads it back.
+//! - `progress` says how far a run is.
 //! - [`operations`] has the plan, the checks and the call of each operation. `call` has what all calls share.
 //! - [`table`] lists all requests and steps with their properties.
 //!   `dispatch` leads from them to the operations.
@@ -17,6 +18,7 @@ pub mod lock;
 pub mod operations;
 pub(crate) mod outcome;
 pub mod plan;
+pub(crate) mod progress;
 pub mod table;
 
 pub use engine::Engine;

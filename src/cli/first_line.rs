@@ -4,8 +4,10 @@ use unicode_width::UnicodeWidthStr;
 
 use super::output::TextReport;
 use crate::config::{Origin, Settings};
-use crate::diagnose::Finding;
-use crate::model::{ClusterEvidence, ClusterView, Sentence, Severity, Verdict, VerdictKind, sentence};
+use crate::diagnose::{Finding, FindingKind};
+use crate::model::{
+    AlarmKind, ClusterEvidence, ClusterView, Part, Sentence, Severity, Verdict, VerdictKind, sentence,
+};
 
 /// The first line is the same for each terminal and for a pipe.
 const FIRST_LINE_WIDTH: usize = 80;
@@ -51,19 +53,30 @@ pub fn format_verdict(
     findings: &[Finding],
 ) -> TextReport {
     let mut out = TextReport::default();
-    let summary = add_first_line(&mut out, name, evidence, verdict, findings).to_string();
-    let reason = verdict.reason.to_string();
-    if summary.contains(&reason) {
-        return out;
-    }
-    // A cause and the reason can start with the same words, such as `m3 does not respond`.
-    let subject = summary.split(": ").next().unwrap_or_default();
-    let after = |start: &str| reason.strip_prefix(start)?.strip_prefix([':', ';', ',']);
-    match after(&summary).or_else(|| after(subject)) {
-        Some(rest) => out.more(rest.trim_start()),
-        None => out.more(&verdict.reason),
+    let summary = add_first_line(&mut out, name, evidence, verdict, findings);
+    let rest = rest_of_reason(verdict, findings, &summary);
+    if !rest.is_empty() {
+        out.more(rest);
     }
     out
+}
+
+/// Returns the details of the reason that follow those of the first line.
+/// A cause and the reason can have the same headline, such as `m3 does not respond`.
+fn rest_of_reason(verdict: &Verdict, findings: &[Finding], summary: &Sentence) -> Sentence {
+    if verdict.kind == VerdictKind::Healthy {
+        return Sentence::default();
+    }
+    let is_separator = |part: &Part| matches!(part, Part::Detail(_));
+    let reason = verdict.reason.parts();
+    let pairs = reason.split(is_separator).zip(summary.parts().split(is_separator));
+    let mut shown = pairs.take_while(|(own, other)| own == other).count();
+    let worst = finding_of_verdict(verdict, findings).map(|worst| worst.kind);
+    if verdict.kind == VerdictKind::ReadOnly && worst == Some(FindingKind::Alarm(AlarmKind::NoSpace)) {
+        // Both start with the members that have raised the alarm.
+        shown = 1;
+    }
+    Sentence::join(reason.split_inclusive(is_separator).skip(shown).flatten(), "")
 }
 
 /// Returns the words after the verdict. A cause stays whole. An effect keeps the details that fit into `columns`.
@@ -91,4 +104,32 @@ pub fn summary(
 pub fn finding_of_verdict<'a>(verdict: &Verdict, findings: &'a [Finding]) -> Option<&'a Finding> {
     let least = if verdict.kind == VerdictKind::Warning { Severity::Warning } else { Severity::Critical };
     findings.first().filter(|f| f.severity >= least)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::diagnose::{Diagnoser, Diagnosis, Sources};
+    use crate::recorded_states::{recorded_states, recorded_views};
+
+    #[test]
+    fn verdict_has_each_clause_of_its_reason_and_no_headline_twice() {
+        let mut with_rest = 0;
+        for file in recorded_states() {
+            let view = recorded_views(&file).pop().unwrap();
+            let Diagnosis { verdict, findings, .. } = Diagnoser::once(&view, &Sources::default());
+            let summary = summary(&view, &verdict, &findings, 50);
+            let rest = rest_of_reason(&verdict, &findings, &summary);
+            let text = format!("{summary}\n{rest}");
+            for clause in verdict.reason.parts().split(|part| matches!(part, Part::Detail(_))) {
+                assert!(text.contains(&Sentence::join(clause, "").to_string()), "{}: {text}", file.display());
+            }
+            if !rest.is_empty() {
+                let headline = verdict.reason.shorten(0).to_string();
+                assert_eq!(text.matches(&headline).count(), 1, "{}: {text}", file.display());
+                with_rest += 1;
+            }
+        }
+        assert!(with_rest > 10, "{with_rest}");
+    }
 }

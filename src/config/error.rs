@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use thiserror::Error;
 
 use super::origin::Sourced;
-use crate::model::Sentence;
 use crate::model::endpoint::EndpointError;
+use crate::model::{LongMessage, Sentence};
 
 /// A setting, or a file that it names, cannot be used. The text contains the reason and the remedy.
 #[derive(Debug, Error)]
@@ -18,9 +18,8 @@ pub enum ConfigError {
     /// Like `Invalid`, for a text that can have a command.
     #[error("{0}")]
     Usage(Sentence),
-    /// Each candidate is printed on a line of its own.
-    #[error("this host runs more than one etcd. Choose one with --endpoints:\n  {}", .0.join("\n  "))]
-    SeveralEtcds(Vec<String>),
+    #[error("{0}")]
+    SeveralEtcds(LongMessage),
 }
 
 impl ConfigError {

@@ -17,6 +17,7 @@ use super::parsers::parse_switch;
 use super::setting_table::{SETTINGS, Setting};
 use crate::host::HostFiles;
 use crate::model::Endpoint;
+use crate::model::Part;
 use crate::model::endpoint::Transport;
 use crate::model::text::printable;
 
@@ -69,7 +70,7 @@ pub(super) struct Layers<'a> {
     pub(super) context: Option<Sourced<String>>,
     pub(super) target: ContextMatch,
     pub(super) host: BTreeMap<&'static str, Sourced<String>>,
-    pub(super) host_candidates: Vec<String>,
+    pub(super) host_candidates: Vec<Part>,
 }
 
 impl<'a> Layers<'a> {

@@ -14,6 +14,7 @@ use serde::Serialize;
 use super::origin::{Origin, Sourced};
 use super::prometheus::PrometheusSettings;
 use crate::host::SudoCaller;
+use crate::model::Part;
 use crate::model::endpoint::Transport;
 use crate::model::host::pods::{EtcdPod, PodCluster};
 use crate::model::ids::cluster_name;
@@ -121,7 +122,7 @@ pub struct Settings {
     pub endpoints: Sourced<Vec<Endpoint>>,
     /// The etcd processes of this host, if it has several and nothing says which one is meant.
     /// etcdtop then connects to none.
-    pub host_candidates: Vec<String>,
+    pub host_candidates: Vec<Part>,
     /// Whether a process of the caller of sudo has chosen the endpoint or the CA.
     pub is_chosen_by_caller: bool,
     /// `kubectl etcdtop` has found the endpoints in these pods.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::config::{ConfigError, Origin, Secret, Settings, Sourced};
 use crate::host::lab::current_lab;
 use crate::model::Endpoint;
+use crate::model::LongMessage;
 use crate::model::endpoint::Transport;
 use crate::model::host::pods::KubeContext;
 use crate::model::member::NO_PASSWORD;
@@ -112,7 +113,9 @@ impl ConnectionOptions {
             return Err(ConfigError::Invalid(NO_ENDPOINT_IN_LAB.into()).into());
         }
         if !settings.host_candidates.is_empty() {
-            return Err(ConfigError::SeveralEtcds(settings.host_candidates.clone()).into());
+            let first_line = "this host runs more than one etcd. Choose one with --endpoints:".into();
+            let lines = settings.host_candidates.clone();
+            return Err(ConfigError::SeveralEtcds(LongMessage { first_line, lines }).into());
         }
         let mut options = Self {
             tls: TlsFiles {

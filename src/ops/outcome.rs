@@ -126,6 +126,9 @@ pub struct StepStats {
     /// Duration of the call in milliseconds; none if the response was lost.
     pub took_ms: Option<u64>,
     pub note: Option<Sentence>,
+    /// The note before the cause of NOSPACE was added to it.
+    #[serde(skip)]
+    pub note_without_cause: Option<Box<Sentence>>,
     /// A snapshot was saved to this file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<PathBuf>,

@@ -10,6 +10,7 @@ pub(crate) mod evidence;
 pub(crate) mod guard;
 pub mod hazards;
 pub mod planner;
+pub mod rows;
 pub mod run_options;
 pub(crate) mod step_input;
 
@@ -69,6 +70,11 @@ impl Step {
     /// Returns `None` unless the step is a defragmentation.
     pub(crate) fn defragmented_name(&self) -> Option<&NamedMember> {
         self.action.defragmented_member().and(self.title.members().next())
+    }
+
+    /// The result of a run says what a compaction has freed, and the choice for the leader.
+    pub(crate) fn has_note_in_result(&self) -> bool {
+        self.action.is_rolling() || self.action.kind() == StepKind::Compact
     }
 
     /// Returns the expected duration of the call.

@@ -3,10 +3,11 @@
 use std::error::Error;
 
 use crate::host::binaries::BinariesError;
+use crate::model::{LongMessage, Part};
 
 pub(super) const MAX_MEMBERS: usize = 9;
 
-/// Why a sandbox cannot be started or changed. The message can have several lines.
+/// Why a sandbox cannot be started or changed.
 #[derive(Debug, thiserror::Error)]
 pub enum SandboxError {
     #[error(transparent)]
@@ -24,7 +25,7 @@ pub enum SandboxError {
     #[error("this lab uses no certificates")]
     NoCertificates,
     /// `log` has the last lines of the member's log.
-    #[error("lab: {member} did not become ready: {reason}\n{log}")]
+    #[error("{}", not_ready(member, reason, log))]
     NotReady { member: String, reason: String, log: String },
 }
 
@@ -33,4 +34,18 @@ impl SandboxError {
     pub(crate) fn host<E: Error + Send + Sync + 'static>(what: impl Into<String>) -> impl FnOnce(E) -> Self {
         move |error| Self::Host { what: what.into(), reason: Box::new(error) }
     }
+
+    /// Returns `None` if the message has one line.
+    pub(crate) fn long_message(&self) -> Option<LongMessage> {
+        match self {
+            Self::Binaries(BinariesError::Missing(message)) => Some(message.clone()),
+            Self::NotReady { member, reason, log } => Some(not_ready(member, reason, log)),
+            _ => None,
+        }
+    }
+}
+
+fn not_ready(member: &str, reason: &str, log: &str) -> LongMessage {
+    let lines = log.lines().map(|line| Part::Words(line.into())).collect();
+    LongMessage { first_line: format!("lab: {member} did not become ready: {reason}"), lines }
 }

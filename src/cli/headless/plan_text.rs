@@ -8,6 +8,7 @@ use super::text::{add_guide, add_rows};
 use crate::cli::output::{TextReport, Tone};
 use crate::model::{ClusterView, Sentence, sentence};
 use crate::ops::plan::effect::PlanEffect;
+use crate::ops::plan::rows::PlanRow;
 use crate::ops::plan::{Plan, Step, StepAction};
 
 /// What the text of a plan needs besides the plan.
@@ -57,16 +58,14 @@ impl PlanText {
 
     fn steps(&self, plan: &Plan) -> TextReport {
         let mut report = TextReport::default();
-        let mut is_compacted = false;
-        for (number, step) in (1..).zip(&plan.steps) {
-            let text = step_row(&plan.steps, step, self.forecast(step, is_compacted));
-            report.row(Tone::Strong, &format!("{number}."), text);
-            if let StepAction::Snapshot { file, .. } = &step.action
+        for row in PlanRow::list(&plan.steps) {
+            let text = step_row(&plan.steps, row.step, row.cells("to", self.is_explained));
+            report.row(Tone::Strong, &format!("{}.", row.number), text);
+            if let StepAction::Snapshot { file, .. } = &row.step.action
                 && let Some(directory) = file.parent().filter(|path| !path.as_os_str().is_empty())
             {
                 report.more(format!("into {}", directory.display()));
             }
-            is_compacted |= matches!(step.action, StepAction::Compact { .. });
         }
         add_rows(&mut report, "skipped", &plan.skipped);
         for text in &plan.missing {
@@ -87,25 +86,6 @@ impl PlanText {
             layout.loss.push(format!("The plan first saves a snapshot into {}.", directory.display()).into());
         }
         layout.effect.extend_from_slice(&self.effect.remarks);
-    }
-
-    /// Returns the cells after the title of a step.
-    fn forecast(&self, step: &Step, is_compacted: bool) -> Vec<String> {
-        // A compaction frees an unknown part of each file.
-        let after = if is_compacted { None } else { step.after };
-        let mut cells = Vec::new();
-        match (step.before, after) {
-            (Some(before), Some(after)) if step.forecast.is_some() => {
-                cells.push(format!("{before} to {after}"));
-            }
-            (Some(before), _) => cells.push(before.to_string()),
-            (None, _) => {}
-        }
-        if let Some(forecast) = step.forecast {
-            cells.push(if self.is_explained { forecast.to_string() } else { forecast.describe_time() });
-        }
-        cells.extend(step.note.clone());
-        cells
     }
 }
 
@@ -159,6 +139,18 @@ mod tests {
         for line in plan.checks.iter().map(|check| &check.line).chain(&plan.consequences) {
             assert_eq!(text.matches(&format!("  {line}\n")).count(), 1, "{line} in\n{text}");
         }
+    }
+
+    #[test]
+    fn size_after_a_compaction_is_not_promised() {
+        let view = healthy(3);
+        let mut plan = defrag_plan(&view, &request());
+        let in_use = plan.steps[0].after.unwrap();
+        let action = StepAction::Compact { revision: view.revision.unwrap() };
+        plan.steps.insert(1, Step { action, before: None, after: None, ..plan.steps[0].clone() });
+        let text = PlanText::new(&plan, &view, None, true).steps(&plan).render(StreamStyle::default());
+        let promises = text.lines().map(|row| row.contains(&format!("to {in_use}"))).collect_vec();
+        assert_eq!(promises, [true, false, false, false], "{text}");
     }
 
     #[test]

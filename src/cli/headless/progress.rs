@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
+use unicode_width::UnicodeWidthStr;
 
 use super::plan_text::step_row;
 use super::report::{print_event_jsonl, print_jsonl};
@@ -21,9 +22,10 @@ use crate::model::text::printable;
 use crate::model::units::{age, latency};
 use crate::model::{Sentence, sentence};
 use crate::ops::engine::launch::RunningOperation;
-use crate::ops::journal::operation::{Operation, StepState, current_estimate};
+use crate::ops::journal::operation::Operation;
 use crate::ops::outcome::{StepOutcome, StepStats, step_line};
 use crate::ops::plan::Step;
+use crate::ops::progress::OperationProgress;
 use crate::ops::{OperationEvent, Progress, StopMode, StopReason, StopRequest};
 use crate::os::activity;
 use crate::os::signals::{Signal, Signals};
@@ -228,17 +230,14 @@ impl<'a> ProgressPrinter<'a> {
         cells.push(took.unwrap_or_else(|| "confirmed by polling".into()));
         let steps = self.operation.steps.iter().map(|(step, _)| step);
         report.row(Tone::Quiet, &time_label(), step_row(steps, step, cells));
-        let has_text_result = output_format(self.settings) == OutputFormat::Table;
-        if let Some(note) = &stats.note
-            && !(has_text_result && self.operation.result_notes().any(|other| other == note))
-        {
-            // The result ends with the cause of NOSPACE.
-            let cause = stats.nospace_cause.as_ref().filter(|_| has_text_result);
-            let text = note.to_string();
-            match cause.and_then(|cause| text.strip_suffix(&format!("; {cause}"))) {
-                Some(rest) => report.more(rest),
-                None => report.more(note),
-            }
+        // A result as text has some notes, and ends with the cause of NOSPACE.
+        let note = match output_format(self.settings) {
+            OutputFormat::Table if step.has_note_in_result() => None,
+            OutputFormat::Table => stats.note_without_cause.as_deref().or(stats.note.as_ref()),
+            _ => stats.note.as_ref(),
+        };
+        if let Some(note) = note {
+            report.more(note);
         }
         report
     }
@@ -297,24 +296,18 @@ fn request_stop(stop: &watch::Sender<Option<StopRequest>>, request: StopRequest)
 /// Leaves out the bar if both do not fit, because the text says more.
 fn fit_bar(bar: &str, text: &str, width: usize) -> String {
     let line = format!("{bar} {text}");
-    if fit_columns(line.chars(), width) == line { line } else { fit_columns(text.chars(), width) }
+    if line.width() <= width { line } else { fit_columns(text.chars(), width) }
 }
 
 /// Returns the bar, and a text such as `1/3  defragment m2  4 s of ~6 s`.
 fn format_bar(operation: &Operation, step_time: Duration, ascii: bool) -> (String, String) {
-    let total = operation.steps.len().max(1);
-    let ended = operation.steps.iter().filter(|(_, s)| matches!(s, StepState::Ended(..))).count();
-    let mut share = 0.0;
-    let text = match operation.current() {
-        Some((_, step, _)) => {
-            let estimate = current_estimate(&operation.steps, step, None).filter(|e| e.as_secs() > 0);
-            share = match operation.progress {
-                Progress::Bytes { done, of: Some(of), .. } if of.0 > 0 => done.share_of(of).min(1.0),
-                Progress::Keys { done, of } => crate::model::keys::share(done, of).min(1.0),
-                Progress::Verifying | Progress::RemovingKeys => 1.0,
-                // The bar is full only after the last step.
-                _ => estimate.map_or(0.0, |e| (step_time.as_secs_f64() / e.as_secs_f64()).min(0.95)),
-            };
+    let current = operation.current();
+    let started_at = current.map_or_else(|| operation.started_at(), |(_, _, since)| since);
+    let run =
+        OperationProgress::new(operation, None, started_at.checked_add(step_time).unwrap_or(started_at));
+    let text = match current {
+        Some((index, step, _)) => {
+            let estimate = run.steps[index].estimate.filter(|e| e.as_secs() > 0);
             let progress = match operation.progress {
                 Progress::Unknown => {
                     let of = estimate.map(|e| format!(" of ~{}", age(e))).unwrap_or_default();
@@ -331,11 +324,12 @@ fn format_bar(operation: &Operation, step_time: Duration, ascii: bool) -> (Strin
         None => operation.waiting.as_ref().map(|reason| format!("waiting: {reason}")).unwrap_or_default(),
     };
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
-    let full = (((ended as f64 + share) / total as f64 * BAR_WIDTH as f64) as usize).min(BAR_WIDTH);
+    let full = ((run.share() * BAR_WIDTH as f64) as usize).min(BAR_WIDTH);
+    let ended = run.steps.iter().filter(|step| step.is_ended()).count();
     let (done, pending) = if ascii { ("#", ".") } else { ("█", "·") };
     (
         format!("[{}{}]", done.repeat(full), pending.repeat(BAR_WIDTH - full)),
-        format!("{ended}/{total}  {text}"),
+        format!("{ended}/{}  {text}", run.steps.len().max(1)),
     )
 }
 
@@ -381,15 +375,32 @@ mod tests {
     #[test]
     fn progress_bar_shows_step_and_share() {
         let mut operation = running_defrag();
-        assert_eq!(
-            format_bar(&operation, Duration::ZERO, true),
-            ("[....................]".into(), "0/3  ".into())
-        );
+        let titles: Vec<_> = operation.steps.iter().map(|(step, _)| step.title.clone()).collect();
+        let bar = |operation: &Operation, seconds| {
+            let (bar, text) = format_bar(operation, Duration::from_secs(seconds), true);
+            (bar.matches('#').count(), text)
+        };
+        assert_eq!(bar(&operation, 0), (0, "0/3  ".into()));
+
         operation.apply(OperationEvent::StepStarted { step: 0, at: test_time() }, test_time());
-        let (bar, drawn) = format_bar(&operation, Duration::from_secs(4), true);
-        assert!(
-            bar.starts_with('[') && drawn.contains("0/3  defragment m") && drawn.ends_with("4 s"),
-            "{drawn}"
-        );
+        assert_eq!(bar(&operation, 4), (0, format!("0/3  {}  4 s", titles[0])), "a guess has no share");
+
+        let stats =
+            StepStats { took_ms: Some(10_000), after: operation.steps[0].0.after, ..StepStats::default() };
+        operation.apply(OperationEvent::StepEnded { step: 0, end: StepOutcome::Done, stats }, test_time());
+        operation.apply(OperationEvent::StepStarted { step: 1, at: test_time() }, test_time());
+        assert_eq!(bar(&operation, 0).0, BAR_WIDTH / 3);
+        assert_eq!(bar(&operation, 5), (BAR_WIDTH / 2, format!("1/3  {}  5 s of ~10 s", titles[1])));
+    }
+
+    #[test]
+    fn bar_of_a_running_step_ends_at_90_percent() {
+        let mut operation = running_defrag();
+        operation.steps.truncate(1);
+        operation.apply(OperationEvent::StepStarted { step: 0, at: test_time() }, test_time());
+        for (done, cells) in [(50, 10), (100, 18)] {
+            operation.progress = Progress::Keys { done, of: 100 };
+            assert_eq!(format_bar(&operation, Duration::ZERO, true).0.matches('#').count(), cells);
+        }
     }
 }

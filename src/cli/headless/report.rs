@@ -14,7 +14,8 @@ use crate::ops::OperationEvent;
 use crate::ops::journal::operation::{Operation, StepState};
 use crate::ops::operations::perf::report::PerfReport;
 use crate::ops::outcome::StepOutcome;
-use crate::ops::plan::{Plan, PlanId, PreflightCheck, Step, StepAction, serialize_checks};
+use crate::ops::plan::rows::PlanRow;
+use crate::ops::plan::{Plan, PlanId, PreflightCheck, StepAction, serialize_checks};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -142,12 +143,13 @@ struct PlanJson<'a> {
 }
 
 pub(super) fn planned_steps(plan: &Plan) -> Vec<StepJson<'_>> {
-    plan.steps.iter().enumerate().map(|(i, step)| planned_step(i, step)).collect()
+    PlanRow::list(&plan.steps).iter().map(planned_step).collect()
 }
 
-fn planned_step(i: usize, step: &Step) -> StepJson<'_> {
+fn planned_step<'a>(row: &PlanRow<'a>) -> StepJson<'a> {
+    let step = row.step;
     StepJson {
-        step: i + 1,
+        step: row.number,
         action: &step.action,
         action_name: step.action.name(),
         title: step.title.to_string(),
@@ -165,11 +167,11 @@ fn planned_step(i: usize, step: &Step) -> StepJson<'_> {
 }
 
 pub(super) fn operation_steps(operation: &Operation) -> Vec<StepJson<'_>> {
-    operation.steps.iter().enumerate().map(|(i, (step, state))| operation_step(i, step, state)).collect()
+    operation.rows().map(|(row, state)| operation_step(&row, state)).collect()
 }
 
-fn operation_step<'a>(i: usize, step: &'a Step, state: &'a StepState) -> StepJson<'a> {
-    let planned = planned_step(i, step);
+fn operation_step<'a>(row: &PlanRow<'a>, state: &'a StepState) -> StepJson<'a> {
+    let planned = planned_step(row);
     let mut json = StepJson { before: None, after: None, took_ms: None, file: None, ..planned };
     let outcome = match state {
         StepState::Pending => return StepJson { state: ReportedState::NotStarted, ..json },
@@ -180,7 +182,7 @@ fn operation_step<'a>(i: usize, step: &'a Step, state: &'a StepState) -> StepJso
         }
         StepState::Ended(outcome, measured) => {
             // Only a defragmentation changes the db size of its member.
-            let has_size = match step.action {
+            let has_size = match row.step.action {
                 StepAction::Defragment { .. } => true,
                 StepAction::Snapshot { .. } => *outcome == StepOutcome::Done,
                 _ => false,

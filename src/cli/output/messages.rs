@@ -3,12 +3,13 @@
 use std::sync::{Mutex, PoisonError};
 
 use color_eyre::Report;
+use itertools::Itertools;
 
 use super::paint::{StreamStyle, Tone};
 use super::text_report::TextReport;
 use super::threads::write_stderr_last;
 use crate::config::ConfigError;
-use crate::model::{ConnectionFlags, Sentence, sentence};
+use crate::model::{ConnectionFlags, LongMessage, Part, Sentence, sentence};
 use crate::ops::plan::conditions::Refusal;
 use crate::ops::plan::planner::PlanError;
 use crate::sandbox::SandboxError;
@@ -80,18 +81,20 @@ fn format_error(error: &Report) -> TextReport {
         return format_refusal("refused", &refusal);
     }
     let mut out = TextReport::default();
-    // In all other errors, a line feed comes from outside and is escaped.
-    if !error.is::<SandboxError>() && !matches!(error.downcast_ref(), Some(ConfigError::SeveralEtcds(_))) {
+    let long_message = match error.downcast_ref() {
+        Some(ConfigError::SeveralEtcds(message)) => Some(message.clone()),
+        _ => error.downcast_ref().and_then(SandboxError::long_message),
+    };
+    let Some(LongMessage { first_line, lines }) = long_message else {
         out.row(Tone::Critical, "error", sentence!("{error:#}"));
         return out;
-    }
-    let text = format!("{error:#}");
-    let mut lines = text.lines();
-    out.row(Tone::Critical, "error", lines.next().unwrap_or_default());
+    };
+    let contexts = error.chain().dropping_back(1).map(ToString::to_string);
+    out.row(Tone::Critical, "error", contexts.chain([first_line]).join(": "));
     for line in lines {
-        match line.strip_prefix("    ") {
-            Some(command) => out.command(command),
-            None => out.more(line),
+        match line {
+            Part::Command(command) => out.command(command),
+            words => out.more(words),
         }
     }
     out
@@ -101,7 +104,6 @@ fn format_error(error: &Report) -> TextReport {
 mod tests {
     use super::*;
     use crate::advice::change::harmless;
-    use crate::model::Part;
 
     const NARROW: StreamStyle = StreamStyle { width: Some(40), has_color: false };
 
@@ -125,6 +127,18 @@ mod tests {
             tail /var/log/etcd.log
 ";
         assert_eq!(format_error(&error).render(NARROW), expected);
+    }
+
+    #[test]
+    fn only_a_command_of_a_long_error_stays_whole() {
+        let command = "etcdtop --endpoints=https://10.0.0.1:2379 diagnose";
+        let lines = vec![Part::Words(format!("    {command}")), Part::Command(command.into())];
+        let error = ConfigError::SeveralEtcds(LongMessage { first_line: "choose one:".into(), lines });
+        let mut expected = TextReport::default();
+        expected.row(Tone::Critical, "error", "no plan: choose one:");
+        expected.more(format!("    {command}"));
+        expected.command(command);
+        assert_eq!(format_error(&Report::new(error).wrap_err("no plan")), expected);
     }
 
     #[test]

@@ -14,6 +14,8 @@ const MAX_WAITING: usize = 5;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ToastKind {
     Info,
+    /// The keys of a deletion are being counted. It stays until that ends.
+    Counting,
     /// A failure or a refusal.
     Error,
 }
@@ -22,12 +24,18 @@ pub enum ToastKind {
 pub struct Toast {
     /// The text is safe to print.
     pub text: String,
-    pub is_error: bool,
+    pub kind: ToastKind,
     /// Whether the toast answers a key. If so, the answer to the next key may replace it.
     is_reply: bool,
     shown_at: Timestamp,
     /// `false` until the event loop has set `shown_at`.
     has_started: bool,
+}
+
+impl Toast {
+    pub fn is_error(&self) -> bool {
+        self.kind == ToastKind::Error
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -44,8 +52,7 @@ impl ToastQueue {
     /// The answer to a key appears at once, and an unread message returns after it.
     /// Any other message waits for its turn.
     pub(super) fn push(&mut self, kind: ToastKind, text: String, now: Timestamp) {
-        let is_error = kind == ToastKind::Error;
-        let new = Toast { text, is_error, is_reply: self.is_replying, shown_at: now, has_started: false };
+        let new = Toast { text, kind, is_reply: self.is_replying, shown_at: now, has_started: false };
         self.waiting.retain(|other| other.text != new.text);
         match self.current.take().filter(|shown| shown.text != new.text && now < after(shown, READING_TIME)) {
             Some(unread) if !new.is_reply => {
@@ -98,7 +105,7 @@ impl ToastQueue {
     /// Returns when the message on screen disappears or gives way to the next one.
     pub(super) fn deadline(&self) -> Option<Timestamp> {
         let shown = self.current.as_ref()?;
-        let is_hurried = !self.waiting.is_empty() && (shown.is_reply || !shown.is_error);
+        let is_hurried = !self.waiting.is_empty() && (shown.is_reply || !shown.is_error());
         Some(after(shown, if is_hurried { READING_TIME } else { MESSAGE_TIME }))
     }
 

@@ -38,7 +38,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     let area = Rect { x: area.x + 1, width: area.width - 1, ..area };
     let [top, bottom] = area.layout(&Layout::vertical([Length(1); 2]));
     let toast =
-        state.toasts.current.as_ref().map(|t| styled(&t.text, if t.is_error { WARNING } else { BOLD }));
+        state.toasts.current.as_ref().map(|t| styled(&t.text, if t.is_error() { WARNING } else { BOLD }));
     if state.lists.is_editing || !state.filter().is_empty() {
         surface.line(bottom, filter_line(state, toast, area.width));
     } else if let Some(text) = toast {

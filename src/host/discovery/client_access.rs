@@ -27,6 +27,7 @@ use crate::host::settings::setup::EtcdSetup;
 use crate::host::settings::unit::parse_variables;
 use crate::host::sudo::SudoCaller;
 use crate::model::Endpoint;
+use crate::model::Part;
 use crate::model::installation::InstallationKind;
 use crate::model::text::{printable, shell_quoted};
 use crate::os::{files, is_caller, is_own_user};
@@ -46,7 +47,7 @@ pub struct ClientAccess {
     pub warnings: Vec<String>,
     /// The processes with their endpoints, if there are several and no settings choose one.
     /// `values` is then empty.
-    pub candidates: Vec<String>,
+    pub candidates: Vec<Part>,
     /// Whether a process of the caller of sudo has chosen the endpoint or the CA. They can lead to any host.
     pub is_chosen_by_caller: bool,
 }
@@ -105,7 +106,7 @@ impl ClientAccess {
         let clusters = container_clusters(host);
         let [setup] = clusters.as_slice() else {
             let lists = clusters.iter().map(container_endpoints);
-            self.candidates.extend(lists.map(|list| format!("containers at {list}")));
+            self.candidates.extend(lists.map(|list| Part::Words(format!("containers at {list}"))));
             return;
         };
         self.label = "etcd's containers".into();
@@ -303,20 +304,22 @@ fn installed_access(host: &HostFiles, running: &[Candidate], mut warnings: Vec<S
         [only] => access.add_candidate(host, only),
         ref several => {
             access.candidates =
-                several.iter().map(|candidate| describe_with_command(host, candidate)).collect();
+                several.iter().flat_map(|candidate| describe_with_command(host, candidate)).collect();
         }
     }
     access
 }
 
-fn describe_with_command(host: &HostFiles, candidate: &Candidate) -> String {
+fn describe_with_command(host: &HostFiles, candidate: &Candidate) -> Vec<Part> {
     let mut access = ClientAccess::default();
     access.add_candidate(host, candidate);
     let flags = access.values.iter().sorted_by_key(|(name, _)| **name != "endpoints");
     let flags = flags.map(|(name, value)| format!("--{name}={}", shell_quoted(&printable(value)))).join(" ");
     match candidate.url {
-        Some(_) => format!("{}:\n    etcdtop {flags} diagnose", candidate.describe()),
-        None => candidate.describe(),
+        Some(_) => {
+            vec![Part::Words(candidate.describe() + ":"), Part::Command(format!("etcdtop {flags} diagnose"))]
+        }
+        None => vec![Part::Words(candidate.describe())],
     }
 }
 

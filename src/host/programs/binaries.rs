@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::child::child_command;
 use crate::model::text::shell_quoted;
+use crate::model::{LongMessage, Part};
 use crate::os::runner::ProgramCall;
 use crate::os::{files, mounts, programs};
 
@@ -29,18 +30,15 @@ pub const TESTED_VERSIONS: [&str; 4] = ["3.4", "3.5", "3.6", "3.7"];
 /// The lab tells the user to download these releases.
 const RELEASES: [&str; 4] = ["3.4.45", "3.5.37", "3.6.16", "3.7.3"];
 
-/// Why no installed program can be used. `wanted` is a minor version such as `3.6`.
+/// Why no installed program can be used.
 #[derive(Debug, thiserror::Error)]
 pub enum BinariesError {
     /// The program is missing, or another user can change it.
     #[error("{0}")]
     Program(io::Error),
-    #[error("no etcd on this machine {}{}", searched_places(), download_advice(None))]
-    NoEtcd,
-    #[error("no etcd {wanted} on this machine {}{}", searched_places(), download_advice(Some(wanted)))]
-    NoRelease { wanted: String },
-    #[error("no etcdctl next to {etcd} {}{}", searched_places(), download_advice(wanted.as_deref()))]
-    NoEtcdctl { etcd: PathBuf, wanted: Option<String> },
+    /// etcd or etcdctl is missing.
+    #[error("{0}")]
+    Missing(LongMessage),
     #[error(
         "no {name} on this machine {}: install it, or run tools/scripts/fetch-tools {name} in the source \
          directory of etcdtop",
@@ -58,24 +56,25 @@ pub(crate) fn searched_places() -> String {
     format!("(looked in {} and in PATH)", cache_directory().display())
 }
 
-/// Returns the end of a message, with the commands that put an official release into the cache.
-fn download_advice(wanted: Option<&str>) -> String {
+/// Adds the commands that put an official release into the cache. `wanted` is a minor version such as `3.6`.
+fn missing(what: &str, wanted: Option<&str>) -> BinariesError {
+    let reason = format!("no {what} {}", searched_places());
     let mut known = TESTED_VERSIONS.into_iter().zip(RELEASES);
     let Some((minor, release)) = known.rfind(|(minor, _)| wanted.is_none_or(|wanted| wanted == *minor))
     else {
-        return format!(": use one of {}", TESTED_VERSIONS.join(", "));
+        let first_line = format!("{reason}: use one of {}", TESTED_VERSIONS.join(", "));
+        return BinariesError::Missing(LongMessage { first_line, lines: Vec::new() });
     };
     let directory = shell_quoted(&cache_directory().join("etcd").join(minor).display().to_string());
     let processor = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
-    format!(
-        ".\n\
-         These commands download the official release. They need no root:\n\n  \
-         mkdir -p {directory}\n  \
-         curl -fL \
-         https://github.com/etcd-io/etcd/releases/download/v{release}/etcd-v{release}-linux-{processor}.tar.gz \
-         |\n    \
-         tar -xz --strip-components=1 --no-same-owner -C {directory}\n"
-    )
+    let archive = format!("v{release}/etcd-v{release}-linux-{processor}.tar.gz");
+    let lines = vec![
+        Part::Words("These commands download the official release. They need no root:".into()),
+        Part::Command(format!("mkdir -p {directory}")),
+        Part::Command(format!("curl -fL https://github.com/etcd-io/etcd/releases/download/{archive} |")),
+        Part::Command(format!("  tar -xz --strip-components=1 --no-same-owner -C {directory}")),
+    ];
+    BinariesError::Missing(LongMessage { first_line: reason + ".", lines })
 }
 
 /// Returns `$ETCDTOP_CACHE`, else `etcdtop` in the XDG cache directory.
@@ -111,8 +110,8 @@ impl Binaries {
     /// Fails if it is missing or does not run.
     pub fn find(wanted: Option<&str>) -> Result<Self, BinariesError> {
         Self::search(wanted)?.ok_or_else(|| match wanted {
-            Some(wanted) => BinariesError::NoRelease { wanted: wanted.to_owned() },
-            None => BinariesError::NoEtcd,
+            Some(version) => missing(&format!("etcd {version} on this machine"), wanted),
+            None => missing("etcd on this machine", None),
         })
     }
 
@@ -122,7 +121,7 @@ impl Binaries {
         if found.etcdctl.is_file() {
             return Ok(found);
         }
-        Err(BinariesError::NoEtcdctl { etcd: found.etcd, wanted: wanted.map(str::to_owned) })
+        Err(missing(&format!("etcdctl next to {}", found.etcd.display()), wanted))
     }
 
     fn in_directory(directory: &Path) -> Result<Self, BinariesError> {

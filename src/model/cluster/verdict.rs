@@ -244,16 +244,28 @@ fn problems(view: &ClusterView) -> Vec<Sentence> {
 
 fn describe_group(group: &[&MemberView]) -> Sentence {
     let Some(m) = group.first() else { return Sentence::default() };
-    let what = m.state.predicate(group.len());
     let names = Part::members(group.iter().copied().sorted_by_key(|m| m.label()));
-    // The reason of one member may not hold for the others.
-    let detail = m.detail.as_ref().filter(|d| group.iter().all(|other| other.detail.as_ref() == Some(*d)));
-    match detail {
-        Some(detail) if m.state == MemberState::Failing => sentence!("{}: {detail}", &names),
+    let state = match group {
+        [_] => m.describe_state(),
+        _ => sentence!("{names} {}", m.state.predicate(group.len())),
+    };
+    match &m.detail {
+        Some(detail) if has_shared_detail(group) && m.state == MemberState::Failing => {
+            sentence!("{names}: {detail}")
+        }
+        Some(detail) if has_shared_detail(group) => state.with_detail(": ", sentence!("{detail}")),
+        _ => state,
+    }
+}
+
+/// Returns whether the phrase about a group of [`ClusterView::problem_groups`] has the detail of its members.
+pub(crate) fn has_shared_detail(group: &[&MemberView]) -> bool {
+    match group {
+        [only] => only.detail.is_some(),
         // The detail is a sentence about one member.
-        Some(_) if m.state == MemberState::Hung && group.len() > 1 => sentence!("{} {what}", &names),
-        Some(detail) => sentence!("{} {what}", &names).with_detail(": ", sentence!("{detail}")),
-        None => sentence!("{} {what}", &names),
+        [first, ..] if first.state == MemberState::Hung => false,
+        // The reason of one member may not hold for the others.
+        _ => group.iter().all(|m| m.detail.is_some() && m.detail == group[0].detail),
     }
 }
 

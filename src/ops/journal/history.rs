@@ -18,6 +18,7 @@ use crate::model::cluster::defragmentation::{Defragmentation, StallSource};
 use crate::model::{ClusterId, MemberId, RecordMark, Sentence, sentence};
 use crate::ops::event::OperationEvent;
 use crate::ops::outcome::{OperationOutcome, StepOutcome, StepStats};
+use crate::ops::plan::rows::{PlanRow, plan_rows};
 use crate::ops::plan::run_options::RunOptions;
 use crate::ops::plan::{PlanId, PlanRequest, Step, StepAction};
 use crate::ops::table::StepKind;
@@ -123,25 +124,24 @@ impl PastOperation {
         matches!(self.request, Some(PlanRequest::CheckPerf { .. }))
     }
 
-    /// Returns the last step that was started and has no outcome, and its number from 1.
-    pub fn interrupted_step(&self) -> Option<(usize, &PastStep)> {
-        let at = self.steps.iter().rposition(|s| s.is_started && s.end.is_none())?;
-        Some((at + 1, &self.steps[at]))
+    pub(crate) fn rows(&self) -> Vec<PlanRow<'_, PastStep>> {
+        plan_rows(&self.steps, |step| step.action.as_ref())
     }
 
-    /// Returns the interrupted step, or else the last started step if it is not done. Numbers start at 1.
-    fn unfinished_step(&self) -> Option<(usize, &PastStep)> {
-        if let Some(interrupted) = self.interrupted_step() {
-            return Some(interrupted);
-        }
-        let index = self.steps.iter().rposition(|step| step.is_started)?;
-        let step = &self.steps[index];
-        if step.is_done() { None } else { Some((index + 1, step)) }
+    /// Returns the last step that was started and has no outcome.
+    pub fn interrupted_step(&self) -> Option<PlanRow<'_, PastStep>> {
+        self.rows().into_iter().rfind(|row| row.step.is_started && row.step.end.is_none())
+    }
+
+    /// Returns the interrupted step, or else the last started step if it is not done.
+    fn unfinished_step(&self) -> Option<PlanRow<'_, PastStep>> {
+        let last = self.rows().into_iter().rfind(|row| row.step.is_started);
+        self.interrupted_step().or_else(|| last.filter(|row| !row.step.is_done()))
     }
 
     /// Returns `in step 2 of 3, defragment m2`, or `after step 1 of 3`.
     pub fn describe_position(&self) -> Sentence {
-        if let Some((number, step)) = self.unfinished_step() {
+        if let Some(PlanRow { number, step, .. }) = self.unfinished_step() {
             let title = if step.title.is_empty() { "a step".into() } else { step.title.clone() };
             return sentence!("in step {number} of {}, {}", self.steps.len().to_string(), title);
         }

@@ -5,14 +5,13 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::model::cluster::stall_forecast::StallForecast;
-use crate::model::{Bytes, MemberId, Sentence, Severity, sentence};
+use crate::model::{MemberId, Sentence, Severity, sentence};
 use crate::ops::event::{OperationEvent, Progress};
 use crate::ops::operations::member::MemberChange;
 use crate::ops::operations::recovery::cause::HOW_TO_FIND;
 use crate::ops::outcome::{OperationOutcome, StepOutcome, StepStats, step_line};
+use crate::ops::plan::rows::PlanRow;
 use crate::ops::plan::{Plan, PlanRequest, Step};
-use crate::ops::table::StepKind;
 use crate::ops::table::properties::SafePoint;
 use crate::snapshot::HeldSnapshot;
 
@@ -136,6 +135,12 @@ impl Operation {
         })
     }
 
+    /// Returns the steps in the order in which they are done.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = (PlanRow<'_>, &StepState)> {
+        let rows = PlanRow::list(self.steps.iter().map(|(step, _)| step));
+        rows.into_iter().zip(self.steps.iter().map(|(_, state)| state))
+    }
+
     /// Returns whether any step defragments a member, whatever its state.
     pub(crate) fn has_defragmentation(&self) -> bool {
         self.steps.iter().any(|(step, _)| step.action.defragmented_member().is_some())
@@ -201,14 +206,10 @@ impl Operation {
         }
     }
 
-    /// Returns the notes for the result: what a compaction has freed, and the choice for the leader.
+    /// Returns the notes for the result.
     pub(crate) fn result_notes(&self) -> impl Iterator<Item = &Sentence> {
         self.steps.iter().filter_map(|(step, state)| match state {
-            StepState::Ended(_, stats)
-                if step.action.is_rolling() || step.action.kind() == StepKind::Compact =>
-            {
-                stats.note.as_ref()
-            }
+            StepState::Ended(_, stats) if step.has_note_in_result() => stats.note.as_ref(),
             _ => None,
         })
     }
@@ -345,33 +346,6 @@ impl<P, S: From<Step>> Operation<P, S> {
             time.finished_at = Some(exact.unwrap_or(at));
         }
     }
-}
-
-/// Returns the expected duration of one of `steps`, with what the finished ones have measured.
-/// `in_use` is the size in use of its member now, if that is known. A mere guess gives `None`.
-pub(crate) fn current_estimate(
-    steps: &[(Step, StepState)],
-    step: &Step,
-    in_use: Option<Bytes>,
-) -> Option<Duration> {
-    let forecast = match (step.forecast, step.fixed_estimate) {
-        (Some(forecast), _) => forecast,
-        // The step of another tool has no plan.
-        (None, None) => StallForecast::from_size(in_use?),
-        (None, estimate) => return estimate,
-    };
-    let mut finished = Vec::new();
-    for (other, state) in steps {
-        if let StepState::Ended(StepOutcome::Done, stats) = state
-            && other.action.kind() == StepKind::Defragment
-            && let Some((took_ms, size)) = stats.took_ms.zip(stats.after)
-        {
-            finished.push(StallForecast::from_step(Duration::from_millis(took_ms), size));
-        }
-    }
-    let forecast = forecast.update(in_use, &finished);
-    // A single number would make a range look exact.
-    forecast.is_measured().then_some(forecast.time)
 }
 
 #[cfg(test)]

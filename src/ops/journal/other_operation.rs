@@ -131,7 +131,7 @@ impl OtherOperation {
         let (past, process) = history.running_elsewhere()?;
         Some(Self {
             title: past.title.clone(),
-            step: past.interrupted_step().map(|(_, step)| step.title.clone()),
+            step: past.interrupted_step().map(|row| row.step.title.clone()),
             // The text names the cluster, because another cluster with the same id shares the journal.
             by: format!("{}, {process}, for {}", printable(&past.by), printable(past.selector())),
             since: past.at,

@@ -1,16 +1,11 @@
 //! The facts about an operation that other processes read from the cluster lock, such as its progress.
 
-use std::time::Duration;
-
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::model::cluster::defragmentation::{Defragmentation, DefragmentationState};
-use crate::model::cluster::stall_forecast::{ForecastSource, StallForecast};
-use crate::model::{Bytes, MemberId, Sentence};
-use crate::ops::journal::operation::{StepState, StepTime};
-use crate::ops::outcome::{StepOutcome, StepStats};
-use crate::ops::plan::{Step, StepAction};
+use crate::model::cluster::stall_forecast::ForecastSource;
+use crate::model::{Bytes, MemberId};
+use crate::ops::plan::Step;
 
 /// The part of the lock that other processes decide on. It has no text, because any client can write it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,49 +56,5 @@ impl AnnouncedStep {
         let announced = Self::new(step.action.defragmented_member()?, AnnouncedState::Pending);
         let source = step.forecast.map(|forecast| forecast.source);
         Some(Self { before: step.before, after: step.after, duration_ms, source, ..announced })
-    }
-
-    /// Returns what another tool would have announced.
-    pub(crate) fn from_watched(watched: &Defragmentation) -> Self {
-        let state = match watched.state {
-            DefragmentationState::Running => AnnouncedState::Running,
-            DefragmentationState::Done => AnnouncedState::Done,
-            DefragmentationState::Unfinished => AnnouncedState::Missed,
-        };
-        Self {
-            before: watched.before,
-            after: watched.after,
-            started_at: Some(watched.started_at()),
-            duration_ms: if watched.is_running() { None } else { watched.stall.as_millis().try_into().ok() },
-            ..Self::new(watched.member, state)
-        }
-    }
-
-    /// Returns the step as the other process has it, without texts. `now` replaces an unknown start.
-    pub(crate) fn to_step(self, now: Timestamp) -> (Step, StepState) {
-        let Self { member, before, after, duration_ms, .. } = self;
-        let stats = StepStats { before, after, took_ms: duration_ms, ..StepStats::default() };
-        let step_state = match self.state {
-            AnnouncedState::Pending => StepState::Pending,
-            AnnouncedState::Running => StepState::Running(self.started_at.unwrap_or(now)),
-            AnnouncedState::Done => StepState::Ended(StepOutcome::Done, stats),
-            AnnouncedState::Missed => StepState::Ended(StepOutcome::Skipped(Sentence::default()), stats),
-        };
-        let step = Step::new(StepAction::Defragment { member }, Sentence::default(), String::new());
-        let estimate = duration_ms.map(Duration::from_millis);
-        let forecast =
-            estimate.zip(self.source).map(|(time, source)| StallForecast { time, in_use: after, source });
-        let fixed_estimate = if forecast.is_some() { None } else { estimate };
-        (Step { fixed_estimate, forecast, before, after, ..step }, step_state)
-    }
-
-    /// Returns the times of the call, for the step with this index.
-    pub(crate) fn time(self, step: usize) -> Option<StepTime> {
-        let started_at = self.started_at?;
-        let finished_at = match self.state {
-            AnnouncedState::Running => None,
-            _ => Some(started_at.checked_add(Duration::from_millis(self.duration_ms?)).ok()?),
-        };
-        Some(StepTime { step, started_at, finished_at })
     }
 }

@@ -17,10 +17,11 @@ use crate::cli::runtime::run_async;
 use crate::config::Settings;
 use crate::diagnose::{Diagnosis, Finding, Sources};
 use crate::etcd::{ConnectionOptions, Dialer, EtcdError};
+use crate::model::cluster::verdict::has_shared_detail;
 use crate::model::units::latency;
 use crate::model::{
-    ClusterEvidence, ClusterView, Endpoint, MemberId, MemberState, MemberView, UntrustedText, Verdict,
-    VerdictKind,
+    ClusterEvidence, ClusterView, Endpoint, MemberId, MemberKey, MemberState, MemberView, UntrustedText,
+    Verdict, VerdictKind,
 };
 use crate::poll::PollOptions;
 
@@ -212,18 +213,34 @@ impl Health {
             Some(verdict) => format_verdict(name, &self.view, &verdict, &[]),
             None => format_verdict(name, &self.view, &self.verdict, &self.findings),
         };
-        let status = out.render(StreamStyle::default());
         out.empty_line();
         out.columns(table);
-        // A narrow table has no errors. Those that the status lacks follow it.
+        // A narrow table has no errors. Those that the verdict lacks follow it.
         if is_narrow {
+            let quoted = self.quoted_errors();
             for m in &self.members {
-                if let Some(error) = m.error.as_ref().filter(|error| !status.contains(error.as_str())) {
+                if let Some(error) = m.error.as_ref().filter(|error| !quoted.contains(error)) {
                     out.row(Tone::Critical, "error", format!("{}: {error}", m.label));
                 }
             }
         }
         out
+    }
+
+    /// Returns the errors of etcd that the verdict quotes.
+    fn quoted_errors(&self) -> Vec<String> {
+        if let Some(first) = self.failed_reads().next() {
+            return Vec::from_iter(first.error.clone());
+        }
+        // These name members for other reasons than their states.
+        if matches!(self.verdict.kind, VerdictKind::ReadOnly | VerdictKind::Corrupt | VerdictKind::Critical) {
+            return Vec::new();
+        }
+        let is_named =
+            |m: &MemberView| self.verdict.reason.members().any(|named| named.key == MemberKey::of(m));
+        let mut groups = self.view.problem_groups();
+        groups.retain(|group| has_shared_detail(group) && is_named(group[0]));
+        groups.iter().filter_map(|group| Some(group[0].detail.as_ref()?.to_string())).collect()
     }
 
     /// Members may be healthy and still refuse the read, for example without a user.
@@ -268,6 +285,21 @@ mod tests {
             let text = format(verdict, vec![member(false)], Some(50));
             assert!(text.lines().all(|line| line.len() <= 50), "{text}");
             assert_eq!(text.matches("denied").count(), 1, "{text}");
+        }
+    }
+
+    #[test]
+    fn narrow_terminal_has_the_error_of_each_failed_member_once() {
+        for errors in [&["error-a"][..], &["error-a", "error-b"], &["error-a", "error-b", "error-c"]] {
+            let mut view = crate::testing::healthy(3);
+            for (index, error) in errors.iter().enumerate() {
+                view = crate::testing::with_state(view, index, MemberState::Refused, error);
+            }
+            let verdict = crate::model::cluster::verdict::assess_cluster(&view);
+            let members = view.members.iter().map(MemberHealth::new).collect();
+            let health = Health { verdict, members, view: Arc::new(view), findings: Vec::new() };
+            let text = health.format_table("prod", Some(40)).render(StreamStyle::default());
+            assert!(errors.iter().all(|error| text.matches(error).count() == 1), "{text}");
         }
     }
 

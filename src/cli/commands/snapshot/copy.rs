@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::rclone::{Remote, hide_secrets, without_parameters};
+use super::rclone::{Remote, has_parameters, hide_secrets, without_parameters};
 use super::remote_copy;
 use super::waiting::{wait_for_path, wait_for_skipped_mounts};
 use crate::cli::exit::Exit;
@@ -60,16 +60,15 @@ impl CopyArgs {
         let flag = if self.no_hold { " --no-hold" } else { "" };
         let command =
             format!("etcdtop snapshot copy{flag} {}", shell_quoted(&self.file.display().to_string()));
-        let target = self.target.argument();
-        if target == self.target.to_string() {
-            sentence!(
-                "to try the copy again, run {}",
-                Part::Command(format!("{command} {}", shell_quoted(&target)))
-            )
-        } else {
+        if self.target.may_have_secrets() {
             sentence!(
                 "to try the copy again, add the value of --copy-to to this command: {}",
                 Part::Command(command)
+            )
+        } else {
+            sentence!(
+                "to try the copy again, run {}",
+                Part::Command(format!("{command} {}", shell_quoted(&self.target.argument())))
             )
         }
     }
@@ -96,6 +95,12 @@ impl From<&str> for CopyTarget {
 }
 
 impl CopyTarget {
+    /// A directory with a colon can be a connection string that lacks `rclone:`.
+    fn may_have_secrets(&self) -> bool {
+        let argument = self.argument();
+        argument.contains(':') && has_parameters(&argument)
+    }
+
     pub fn check(&self) -> Result<()> {
         match self {
             // rclone would take it for a local directory.
@@ -154,11 +159,8 @@ impl CopyTarget {
 
 impl fmt::Display for CopyTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            // Without a colon, it is not a connection string that lacks `rclone:`.
-            Self::Directory(_) if !self.argument().contains(':') => f.write_str(&self.argument()),
-            _ => f.write_str(&without_parameters(&self.argument())),
-        }
+        let argument = self.argument();
+        f.write_str(&if self.may_have_secrets() { without_parameters(&argument) } else { argument })
     }
 }
 

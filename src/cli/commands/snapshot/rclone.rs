@@ -146,6 +146,10 @@ fn split(remote: &str) -> Option<(&str, &str, &str)> {
     Some((name, parameters, path))
 }
 
+pub(super) fn has_parameters(remote: &str) -> bool {
+    split(remote).is_some()
+}
+
 /// Hides the parameters of a connection string, such as `:s3,secret_access_key=KEY:bucket`. Messages go
 /// into logs and mails.
 pub(super) fn without_parameters(remote: &str) -> String {

@@ -75,7 +75,7 @@ fn pasted_text_neither_quits_nor_stops_nor_opens_a_plan() {
             matches!(s.overlay, None | Some(Overlay::Explain { .. } | Overlay::Palette { .. })),
             "{text:?}, {part}"
         );
-        let is_refused = s.toasts.current.is_some_and(|toast| toast.is_error);
+        let is_refused = s.toasts.current.is_some_and(|toast| toast.is_error());
         assert!(is_refused || s.overlay.is_some(), "{text:?}, {part}");
     }
 }

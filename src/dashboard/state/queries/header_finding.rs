@@ -1,6 +1,6 @@
 //! What rows 2 and 3 show.
 
-use super::operation_progress::{OperationProgress, shown_defragmentations};
+use super::operation_progress::shown_defragmentations;
 use super::watched_run::WatchedRun;
 use crate::advice::next_step::Action;
 use crate::dashboard::state::State;
@@ -36,7 +36,7 @@ pub fn header_subject(state: &State) -> HeaderSubject<'_> {
 }
 
 pub fn has_deleted_keys(state: &State, operation: &Operation) -> bool {
-    let progress = OperationProgress::new(&state.shown, operation);
+    let progress = state.shown.progress_of(operation);
     progress.steps.iter().any(|step| step.is_done() && step.action.kind() == StepKind::Delete)
 }
 

@@ -353,7 +353,10 @@ impl ListRow for ContextRow {
     }
 
     fn clipboard_text(&self) -> String {
-        [&self.context, self.headline(), &self.reason().to_string()].join(" ").trim_end().to_owned()
+        [&self.context, self.headline(), &self.reason().to_string()]
+            .iter()
+            .filter(|text| !text.is_empty())
+            .join(" ")
     }
 
     fn sort_value(&self, _: &State, column: SortColumn) -> SortValue {

@@ -19,6 +19,7 @@ use crate::diagnose::history::defragmentations::MAX_MEMBER_PAUSE;
 use crate::model::Severity;
 use crate::model::cluster::defragmentation::Defragmentation;
 use crate::model::units::time_between;
+use crate::ops::progress::OperationProgress;
 
 /// The polls can need this long to show that the next member stalls.
 const DETECTION_TIME: Duration = Duration::from_secs(4);
@@ -83,6 +84,10 @@ impl WatchedRun {
             return None;
         }
         Some(run)
+    }
+
+    pub fn progress(&self, observation: &Observation) -> OperationProgress {
+        OperationProgress::of_watched(&self.steps, self.finished_at, &observation.view, observation.data_time)
     }
 
     /// Returns the address of the tool, if a log has it.

@@ -4,7 +4,7 @@ use super::list;
 use super::plan_dialog::{self, CANCELLED};
 use crate::dashboard::state::list::ListId;
 use crate::dashboard::state::queries::list_rows::ListRow;
-use crate::dashboard::state::{Effect, Message, State};
+use crate::dashboard::state::{Effect, Message, State, ToastKind};
 use crate::ops::PlanRequest;
 use crate::ops::operations::delete::{DeleteRequest, DeleteSize, DeleteTarget};
 
@@ -26,7 +26,7 @@ pub fn request(state: &mut State, target: DeleteTarget) {
     if let Err(reason) = target.check() {
         return state.show_error(reason.to_string());
     }
-    state.show_message(COUNTING);
+    state.show_toast(ToastKind::Counting, COUNTING.into());
     state.pending.deletion = Some(target.clone());
     state.effects.push(Effect::MeasureDeletion(target));
 }
@@ -39,17 +39,17 @@ pub(super) fn before_message(state: &mut State, message: &Message) {
     }
     if matches!(message, Message::Key(_) | Message::Paste(_) | Message::Wheel(_) | Message::Click(..)) {
         state.pending.deletion = None;
-        state.toasts.current.take_if(|toast| toast.text == COUNTING);
+        state.toasts.current.take_if(|toast| toast.kind == ToastKind::Counting);
         state.show_message(CANCELLED);
-    } else if state.toasts.current.as_ref().is_none_or(|toast| toast.text == COUNTING) {
-        state.show_message(COUNTING);
+    } else if state.toasts.current.as_ref().is_none_or(|toast| toast.kind == ToastKind::Counting) {
+        state.show_toast(ToastKind::Counting, COUNTING.into());
     }
 }
 
 /// Ends the wait for a measurement. Returns `None` if the user has cancelled it.
 fn take_pending(state: &mut State, target: &DeleteTarget) -> Option<DeleteTarget> {
     let target = state.pending.deletion.take_if(|pending| pending == target)?;
-    state.toasts.current.take_if(|toast| toast.text == COUNTING);
+    state.toasts.current.take_if(|toast| toast.kind == ToastKind::Counting);
     Some(target)
 }
 

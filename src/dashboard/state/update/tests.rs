@@ -11,6 +11,7 @@ use crate::dashboard::state::keymap::{ACTIONS, ActionId, action_of};
 use crate::dashboard::state::list::{ListId, RowKey};
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::panes::demo::DemoGuide;
+use crate::dashboard::state::toast::Toast;
 use crate::dashboard::state::{Key, Keymap, Screen};
 use crate::model::cluster::event::EventKind;
 use crate::model::metrics::Histogram;
@@ -130,7 +131,7 @@ fn palette_opens_a_member_by_its_name() {
     assert_eq!((s.screen, s.members().position, s.overlay.is_none()), (Screen::Members, 1, true));
     // A live cluster has no recording to seek in.
     press(&mut s, ": 1 4 : 0 0 enter");
-    assert!(s.toasts.current.as_ref().is_some_and(|t| t.is_error), "{:?}", s.toasts.current);
+    assert!(s.toasts.current.as_ref().is_some_and(Toast::is_error), "{:?}", s.toasts.current);
     // An unknown name keeps the text.
     press(&mut s, ": x y z z y enter");
     assert!(matches!(&s.overlay, Some(Overlay::Palette { .. })), "{:?}", s.overlay);
@@ -238,7 +239,7 @@ fn poll_interval_stops_at_its_limits_with_a_message() {
     press(&mut s, "+");
     assert!(press(&mut s, "+").is_empty());
     assert!(
-        s.toasts.current.as_ref().is_some_and(|t| t.is_error && t.text.contains("250 ms")),
+        s.toasts.current.as_ref().is_some_and(|t| t.is_error() && t.text.contains("250 ms")),
         "{:?}",
         s.toasts.current
     );

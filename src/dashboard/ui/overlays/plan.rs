@@ -9,7 +9,7 @@ use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::panes::recovery_plan;
 use crate::dashboard::ui::style::{KEY, Mark, PLAIN, WARNING};
 use crate::dashboard::ui::surface::Surface;
-use crate::dashboard::ui::text::keys::{arrows, hints, input_line};
+use crate::dashboard::ui::text::keys::{hints, input_line, left_right, up_down};
 use crate::dashboard::ui::text::lines::{
     StyledLine, align, fit_middle, hang, marked, muted, pad, spans, styled, width, wrap,
 };
@@ -22,6 +22,7 @@ use crate::model::{Sentence, sentence};
 use crate::ops::dispatch::dialog_title;
 use crate::ops::operations::defrag::leader::should_move_first;
 use crate::ops::plan::conditions::Refusal;
+use crate::ops::plan::rows::PlanRow;
 use crate::ops::plan::{CheckResult, PlanRequest, PreflightCheck, VerifyLevel};
 use crate::ops::table::properties::Scope;
 
@@ -143,7 +144,7 @@ fn effect(state: &State, dialog: &PlanDialog) -> Vec<Sentence> {
 
 fn copy_rows(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine> {
     let mut rows = Vec::new();
-    for row in dialog.plan.copy_rows.iter().map(|text| render(state, text)) {
+    for row in dialog.plan.copy_rows.iter().map(|text| spans![" ", render(state, text)]) {
         // Wrapping would remove the spaces before a column.
         rows.extend(if width(&row) <= columns { vec![row] } else { wrap(row, columns) });
     }
@@ -211,14 +212,14 @@ fn keys(state: &State, dialog: &PlanDialog) -> StyledLine {
     };
     let change = match dialog.focus {
         PlanField::Keep | PlanField::Source | PlanField::Verify | PlanField::MoveLeader => {
-            Some(arrows(state, "←→"))
+            Some(left_right(state))
         }
         PlanField::IgnoreProbe | PlanField::SnapshotFirst => Some("space"),
         _ => None,
     };
     let keys = [
         verb.map(|verb| ("enter", verb)),
-        (dialog.fields().len() > 1).then_some((arrows(state, "↑↓"), "options")),
+        (dialog.fields().len() > 1).then_some((up_down(state), "options")),
         change.map(|key| (key, "change")),
         Some(("f1", "details")),
         Some(("esc", "cancel")),
@@ -238,7 +239,7 @@ fn step_rows(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine
         // The sentence about the effect already describes the steps.
         PlanRequest::Compact(_) | PlanRequest::Snapshot { .. } | PlanRequest::Delete(_) => Vec::new(),
         _ => {
-            let steps = (1..).zip(&plan.steps).map(|(number, step)| {
+            let steps = PlanRow::list(&plan.steps).into_iter().map(|PlanRow { number, step, .. }| {
                 [muted(format!("{number}")), render(state, &step.title), muted(step.note.as_ref())]
             });
             fit_titles(steps.collect(), columns)
@@ -266,19 +267,21 @@ fn fit_titles(steps: Vec<[StyledLine; 3]>, columns: u16) -> Vec<StyledLine> {
 fn member_rows(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine> {
     let view = &dialog.evidence.view;
     let members =
-        dialog.plan.steps.iter().filter_map(|s| Some((view.member(s.action.defragmented_member()?)?, s)));
-    let largest = members.clone().filter_map(|(_, step)| step.before).max().unwrap_or_default();
+        PlanRow::list(dialog.plan.steps.iter().filter(|s| s.action.defragmented_member().is_some()));
+    let largest = members.iter().filter_map(|row| row.step.before).max().unwrap_or_default();
     let rows = |bar_width| {
-        align((1..).zip(members.clone()).map(|(number, (m, step))| {
-            let shares = [step.after.or(step.before), step.before]
-                .map(|size| size.unwrap_or_default().share_of(largest));
-            [
-                muted(format!("{number}")),
+        align(members.iter().filter_map(|row| {
+            let (step, after) = (row.step, row.expected_size());
+            let m = view.member(step.action.member()?)?;
+            let shares =
+                [after.or(step.before), step.before].map(|size| size.unwrap_or_default().share_of(largest));
+            Some([
+                muted(row.number.to_string()),
                 spans![name(state, m, MAX_NAME_WIDTH), role_suffix(m)],
-                spans![format!("{:>8}", value(step.before).to_string()), " → ", value(step.after)],
+                spans![format!("{:>8}", value(step.before).to_string()), " → ", value(after)],
                 two_part_bar(shares, bar_width, member_style(state, m.id)),
                 spans![step.forecast.map(|forecast| forecast.to_string())],
-            ]
+            ])
         }))
     };
     let free = columns.saturating_sub(rows(0).iter().map(width).max().unwrap_or(0) + 2);

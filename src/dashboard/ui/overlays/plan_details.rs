@@ -18,7 +18,8 @@ use crate::model::sentence;
 use crate::model::text::printable;
 use crate::model::units::age;
 use crate::ops::plan::conditions::Refusal;
-use crate::ops::plan::{CheckResult, PreflightCheck, Step};
+use crate::ops::plan::rows::PlanRow;
+use crate::ops::plan::{CheckResult, PreflightCheck};
 use crate::ops::table::StepKind;
 
 /// Wrapped to `columns`.
@@ -40,10 +41,12 @@ pub fn lines(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine
             checks.extend(message.step_rows().iter().flat_map(|step| wrap_step(step, columns)));
         }
     }
-    let numbered = (1..)
-        .zip(&plan.steps)
-        .map(|(number, step)| hang(format!("  {number} "), describe(state, step), columns));
-    let mut steps = numbered.concat();
+    let mut steps = Vec::new();
+    for row in PlanRow::list(&plan.steps) {
+        let cells = row.cells("→", true).into_iter().chain(row.step.fixed_estimate.map(about));
+        let text = cells.fold(row.step.title.clone(), |text, cell| text.with(", ").with(cell));
+        steps.extend(hang(format!("  {} ", row.number), render(state, &text), columns));
+    }
     steps.extend(plan.skipped.iter().flat_map(|text| hang("  ", muted(format!("skipped: {text}")), columns)));
     let commands = plan.steps.iter().map(|step| &step.etcdctl).dedup();
     let commands = commands.flat_map(|command| wrap_step(&StepRow::Command(command.clone()), columns));
@@ -89,20 +92,6 @@ fn wrap_command(text: &str, columns: u16) -> Vec<String> {
 /// Returns a text such as `~2 s`.
 fn about(time: Duration) -> String {
     if time.as_secs() == 0 { "< 1 s".into() } else { format!("~{}", age(time)) }
-}
-
-fn describe(state: &State, step: &Step) -> StyledLine {
-    let sizes = match (step.before, step.after) {
-        (Some(before), Some(after)) => format!(", {before} → {after}"),
-        (Some(before), None) => format!(", {before}"),
-        _ => step.note.as_ref().map_or_else(String::new, |note| format!(", {note}")),
-    };
-    let estimate = match (step.forecast, step.fixed_estimate) {
-        (Some(forecast), _) => format!(", {forecast}"),
-        (None, Some(time)) => format!(", {}", about(time)),
-        (None, None) => String::new(),
-    };
-    spans![render(state, &step.title), sizes, estimate]
 }
 
 #[cfg(test)]

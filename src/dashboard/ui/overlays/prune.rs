@@ -9,7 +9,7 @@ use crate::dashboard::state::observation::snapshot_directory::name_of;
 use crate::dashboard::state::overlay::prune::{KINDS, PruneDialog, PruneField};
 use crate::dashboard::ui::style::{Mark, WARNING};
 use crate::dashboard::ui::surface::Surface;
-use crate::dashboard::ui::text::keys::{arrows, hints, input_line};
+use crate::dashboard::ui::text::keys::{hints, input_line, up_down};
 use crate::dashboard::ui::text::lines::{fit_middle, join, marked, muted, pad, spans, styled, to_u16, width};
 use crate::model::units::{age, time_between};
 
@@ -29,12 +29,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface, prune: &PruneDialo
             Some(reason) => styled(format!("  {reason}"), WARNING),
             None => name_prompt(&prune.confirmation, prune.focus == PruneField::Name, area.width - 6),
         },
-        hints([
-            ("enter", "remove"),
-            (arrows(state, "↑↓"), "options"),
-            ("pgdn pgup", "scroll"),
-            ("esc", "cancel"),
-        ]),
+        hints([("enter", "remove"), (up_down(state), "options"), ("pgdn pgup", "scroll"), ("esc", "cancel")]),
     ];
     let cluster = state.session.cluster_name(state.shown.view.cluster_id);
     let title = format!("Remove old snapshots of {cluster} from {}", state.session.snapshot_path.display());

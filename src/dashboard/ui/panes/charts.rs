@@ -7,7 +7,6 @@ use jiff::Timestamp;
 use ratatui::layout::Rect;
 
 use crate::dashboard::state::State;
-use crate::dashboard::state::queries::operation_progress::OperationProgress;
 use crate::dashboard::ui::style::{MUTED, Mark, NEUTRAL, WARNING};
 use crate::dashboard::ui::surface::{Surface, text_columns, title};
 use crate::dashboard::ui::text::lines::{StyledLine, muted, spans, styled, width};
@@ -26,6 +25,7 @@ use crate::diagnose::signals::{Signal, names};
 use crate::diagnose::{SizeThreshold, Unit};
 use crate::model::units::time_between;
 use crate::model::{Bytes, MemberId, MemberView, Severity};
+use crate::ops::progress::OperationProgress;
 
 const SCRAPE_INTERVAL: Duration = Duration::from_secs(5);
 /// etcd measures round trips twice a minute, and the next scrape contains them.

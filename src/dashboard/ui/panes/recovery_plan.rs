@@ -12,6 +12,7 @@ use crate::diagnose::FindingKind;
 use crate::model::units::{percent, thousands};
 use crate::model::{AlarmKind, Bytes, ClusterView, Revision};
 use crate::ops::Plan;
+use crate::ops::plan::rows::PlanRow;
 use crate::ops::plan::{CheckResult, StepAction};
 
 /// A longer list of members would push out the results.
@@ -52,39 +53,33 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface, plan: &Plan) {
 /// Returns the number, the title and the expected result of each step. The defragmentations are one row.
 pub fn steps(view: &ClusterView, plan: &Plan) -> Vec<[StyledLine; 3]> {
     let mut rows = Vec::new();
-    let mut compaction = None;
+    let all = PlanRow::list(&plan.steps);
     let defragmented: Vec<_> =
-        plan.steps.iter().filter(|s| s.action.defragmented_member().is_some()).collect();
-    for (number, step) in (1_usize..).zip(&plan.steps) {
+        all.iter().filter(|row| row.step.action.defragmented_member().is_some()).collect();
+    for &PlanRow { number, step, compaction } in &all {
         let mut numbers = number.to_string();
         let (title, result): (String, String) = match &step.action {
             StepAction::Snapshot { .. } => {
                 ("save a snapshot".into(), step.before.map_or_else(String::new, |size| size.to_string()))
             }
             StepAction::Compact { .. } if compaction.is_some() => {
-                compaction = Some(number);
                 (step.title.to_string(), "updates the size in use".into())
             }
-            StepAction::Compact { revision } => {
-                compaction = Some(number);
-                (step.title.to_string(), removed(view, *revision))
-            }
-            StepAction::Defragment { .. }
-                if defragmented.first().is_some_and(|first| !std::ptr::eq(*first, step)) =>
-            {
-                continue;
-            }
+            StepAction::Compact { revision } => (step.title.to_string(), removed(view, *revision)),
+            StepAction::Defragment { .. } if number != defragmented[0].number => continue,
             StepAction::Defragment { .. } => {
                 if defragmented.len() > 1 {
                     numbers = format!("{number}-{}", number + defragmented.len() - 1);
                 }
                 let names: Vec<_> = defragmented
                     .iter()
-                    .filter_map(|s| s.action.member())
+                    .filter_map(|row| row.step.action.member())
                     .map(|id| view.name_of(id) + if view.leader == Some(id) { " (leader)" } else { "" })
                     .collect();
-                let size: Option<u64> =
-                    defragmented.iter().map(|s| Some(s.before?.saturating_sub(s.after?).0)).sum();
+                let size: Option<u64> = defragmented
+                    .iter()
+                    .map(|row| Some(row.step.before?.saturating_sub(row.expected_size()?).0))
+                    .sum();
                 let result = match (compaction, size) {
                     (Some(number), _) => format!("size is known after step {number}"),
                     (None, Some(size)) => format!("reclaims about {}", Bytes(size)),

@@ -7,7 +7,7 @@ use itertools::Itertools;
 use super::members::MemberColumn;
 use crate::dashboard::state::State;
 use crate::dashboard::state::list::SortColumn;
-use crate::dashboard::state::queries::operation_progress::{StepProgress, shown_defragmentations};
+use crate::dashboard::state::queries::operation_progress::shown_defragmentations;
 use crate::dashboard::ui::style::{MUTED, Mark, OK};
 use crate::dashboard::ui::text::lines::{StyledLine, first_fitting, spans, styled, width};
 use crate::dashboard::ui::text::names::{is_defragmenting, member_style};
@@ -20,6 +20,7 @@ use crate::model::units::{latency, round_bytes, span};
 use crate::model::{Bytes, MemberStatus, MemberView, Quota};
 use crate::ops::journal::operation::StepState;
 use crate::ops::outcome::StepOutcome;
+use crate::ops::progress::StepProgress;
 
 /// The width of `>999%`.
 const SHARE_WIDTH: u16 = 5;

@@ -13,7 +13,7 @@ use crate::dashboard::state::queries::header_finding::worst_problem;
 use crate::dashboard::ui::panes::charts::{MemberChart, draw_member};
 use crate::dashboard::ui::style::{Mark, NEUTRAL};
 use crate::dashboard::ui::surface::{Surface, text_columns, title};
-use crate::dashboard::ui::text::lines::{StyledLine, bold, join_fitting, muted, spans, wrap};
+use crate::dashboard::ui::text::lines::{IntoLine, StyledLine, bold, join, join_fitting, muted, spans, wrap};
 use crate::dashboard::ui::text::values::value;
 use crate::dashboard::ui::widgets::bar::gauge;
 use crate::dashboard::ui::widgets::chart::MIN_CHART_HEIGHT;
@@ -77,11 +77,11 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
 
 fn disk_chart(state: &State, m: &MemberView, columns: u16) -> MemberChart {
     let disk = state.shown.view.shown_disk(m);
-    let name = format!("Disk {}", disk.map(DataDisk::name).unwrap_or_default());
+    let name = join(["Disk".into(), spans![disk.map(DataDisk::name)]], " ");
     let busy = disk.and_then(|disk| disk.busy.ok()).map(|busy| format!("{} busy", percent(busy)));
     let write_time = state.shown.view.usage_beside(m).and_then(|usage| usage.disk?.write_time);
     let write_time = write_time.map(|time| format!("{} per write", latency(time)));
-    let title = chart_title(name.trim_end(), busy, write_time, columns);
+    let title = chart_title(name, busy, write_time, columns);
     MemberChart { title, signal: names::DISK_BUSY, unit: Unit::Share, min_top: 1.0, max_age: MAX_VALUE_AGE }
 }
 
@@ -109,8 +109,13 @@ fn memory_chart(state: &State, m: &MemberView, columns: u16) -> MemberChart {
 }
 
 /// A narrow chart has no `detail`.
-fn chart_title(name: &str, main: Option<String>, detail: Option<String>, columns: u16) -> StyledLine {
-    join_fitting([title(name.to_owned(), value(main)), spans![detail]], ", ", columns)
+fn chart_title(
+    name: impl IntoLine,
+    main: Option<String>,
+    detail: Option<String>,
+    columns: u16,
+) -> StyledLine {
+    join_fitting([title(name, value(main)), spans![detail]], ", ", columns)
 }
 
 fn draw_space(state: &State, area: Rect, surface: &mut Surface, m: &MemberView) {

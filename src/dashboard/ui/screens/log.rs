@@ -23,6 +23,7 @@ use crate::model::log::entry::LogEntry;
 use crate::model::sentence;
 use crate::ops::journal::StepOutcome;
 use crate::ops::journal::history::PastOperation;
+use crate::ops::plan::rows::PlanRow;
 
 pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     if let Some(DetailsPage::LogRow(opened)) = &state.details {
@@ -125,7 +126,7 @@ fn line_values(state: &State, opened: &LogRow, entry: &LogEntry) -> Vec<(&'stati
 fn operation_values(state: &State, past: &PastOperation) -> Vec<(&'static str, StyledLine)> {
     let end = render_stored(state, state.shown.operations.describe_outcome(past));
     let mut values = vec![("outcome", end), ("by", past.by.clone().into())];
-    for (number, step) in (1..).zip(&past.steps) {
+    for PlanRow { number, step, .. } in past.rows() {
         let outcome = match step.end.as_ref().map(StepOutcome::describe) {
             Some((word, Some(reason))) => sentence!("{word}: {}", reason),
             Some((word, None)) => word.into(),

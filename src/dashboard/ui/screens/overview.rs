@@ -6,7 +6,7 @@ use ratatui::layout::Rect;
 
 use crate::dashboard::state::State;
 use crate::dashboard::state::queries::header_finding::{explained_finding, worst_problem};
-use crate::dashboard::state::queries::operation_progress::{OperationProgress, shown_defragmentations};
+use crate::dashboard::state::queries::operation_progress::shown_defragmentations;
 use crate::dashboard::ui::panes::consensus::{RAFT_ROWS, draw_alarms, draw_raft};
 use crate::dashboard::ui::panes::operation::{self, summary};
 use crate::dashboard::ui::panes::{charts, findings, members, no_cluster, recovery_plan, storage};
@@ -22,6 +22,7 @@ use crate::diagnose::{Finding, FindingKind, Pane, SizeThreshold};
 use crate::model::MemberView;
 use crate::ops::journal::operation::Operation;
 use crate::ops::plan::PlanRequest;
+use crate::ops::progress::OperationProgress;
 
 /// With fewer rows for a chart, Members and Storage share one table.
 const MIN_CHART_ROWS: u16 = 4;

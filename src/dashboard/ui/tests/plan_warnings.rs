@@ -84,3 +84,20 @@ fn removal_of_a_member_with_different_data_matches_stored_screens() {
     insta::assert_snapshot!("replacement_with_copies_80x24", show(&mut s, dialog));
     insta::assert_snapshot!("replacement_with_copies_120x40", text(&mut s, 120, 40));
 }
+
+#[test]
+fn details_promise_no_size_after_a_compaction() {
+    for (mut s, key, has_size) in [(state(&[aws_cluster(3)]), "D", true), (state(&[no_space()]), "R", false)]
+    {
+        press(&mut s, key);
+        let Some(Overlay::Plan(dialog)) = &s.overlay else { panic!("no dialog") };
+        let sizes: Vec<_> = dialog.plan.steps.iter().filter_map(|step| step.before.zip(step.after)).collect();
+        assert_eq!(sizes.len(), 3);
+        press(&mut s, "f1");
+        let shown = text(&mut s, 120, 100);
+        for (before, after) in sizes {
+            assert!(shown.contains(&format!(", {before}")), "{shown}");
+            assert_eq!(shown.contains(&format!(", {before} → {after}")), has_size, "{shown}");
+        }
+    }
+}

@@ -333,7 +333,7 @@ fn cluster_actions_are_disabled_in_a_replay() {
         assert_eq!(asks.contains(&action.name), is_refused, "{}: {reason}", action.name);
     }
     press(&mut s, "D");
-    assert!(s.overlay.is_none() && s.toasts.current.as_ref().unwrap().is_error);
+    assert!(s.overlay.is_none() && s.toasts.current.as_ref().unwrap().is_error());
     // An operation of the recording does not prevent quitting.
     let mut s = at(34);
     assert!(s.shown.operations.running().is_some());

@@ -21,13 +21,12 @@ pub fn hints<'a>(keys: impl IntoIterator<Item = (&'a str, &'a str)>) -> StyledLi
     join(keys.into_iter().map(|(name, effect)| hint(name, effect)), "   ")
 }
 
-/// Returns `↑↓` or `←→`, or words for them in ASCII.
-pub fn arrows(state: &State, symbols: &'static str) -> &'static str {
-    match state.display.style.symbols {
-        SymbolSet::Ascii if symbols == "↑↓" => "up/down",
-        SymbolSet::Ascii => "left/right",
-        _ => symbols,
-    }
+pub fn up_down(state: &State) -> &'static str {
+    if state.display.style.symbols == SymbolSet::Ascii { "up/down" } else { "↑↓" }
+}
+
+pub fn left_right(state: &State) -> &'static str {
+    if state.display.style.symbols == SymbolSet::Ascii { "left/right" } else { "←→" }
 }
 
 /// Returns the key of an action, or `None` if the action is not possible now.

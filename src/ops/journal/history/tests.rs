@@ -42,7 +42,7 @@ fn interrupted_operation_resumes_with_pending_members() {
     let view = healthy(3);
     let history = read_journal(&view, &interrupted_journal(&view));
     let open = history.resumable_operation().unwrap();
-    let (number, step) = open.interrupted_step().unwrap();
+    let PlanRow { number, step, .. } = open.interrupted_step().unwrap();
     assert_eq!((number, step.title.to_string()), (2, format!("defragment {}", view.members[2].id.unwrap())));
     let Ok(PlanRequest::Defragment(DefragOptions { members, move_leader: Some(true), .. })) =
         history.remaining_request(open, &view)
@@ -95,7 +95,7 @@ fn operation_of_a_later_version_is_interrupted_in_its_step() {
     }
     let past = &read_journal(&view, &journal).operations[0];
     assert!(past.is_interrupted() && past.request.is_none());
-    assert_eq!((past.interrupted_step().unwrap().0, past.steps.len()), (2, 3));
+    assert_eq!((past.interrupted_step().unwrap().number, past.steps.len()), (2, 3));
 }
 
 #[test]

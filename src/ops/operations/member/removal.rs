@@ -28,9 +28,7 @@ use crate::ops::plan::conditions::Refusal;
 
 impl PlanBuilder<'_> {
     fn show_copies(&mut self, rows: &[CopyRow]) {
-        for line in format_copies(rows, true) {
-            self.plan.copy_rows.push(sentence!(" {line}"));
-        }
+        self.plan.copy_rows.extend(format_copies(rows, true).into_iter().map(Into::into));
     }
 
     fn warn_of_own_writes(&mut self, m: &MemberView, next: NextStep) {

@@ -25,7 +25,8 @@ pub async fn add_nospace_cause(stats: &mut StepStats) {
     let Some(file) = stats.file.clone() else { return };
     // The disk may hang.
     if let Ok(Ok(Some(cause))) = timeout(2 * READ_TIMEOUT, spawn_blocking(move || describe(&file))).await {
-        stats.note = stats.note.take().map(|note| sentence!("{}; {}", note, &cause));
+        stats.note_without_cause = stats.note.take().map(Box::new);
+        stats.note = stats.note_without_cause.as_deref().map(|note| sentence!("{}; {}", note, &cause));
         stats.nospace_cause = Some(cause);
     }
 }

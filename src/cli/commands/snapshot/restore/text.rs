@@ -13,6 +13,7 @@ use crate::config::{OutputFormat, Settings};
 use crate::model::{ConnectionFlags, Sentence};
 use crate::ops::operations::restore::RestoreReport;
 use crate::ops::plan::conditions::Refusal;
+use crate::ops::plan::rows::plan_rows;
 
 #[derive(Serialize)]
 struct RestoreJson<'a> {
@@ -40,8 +41,8 @@ pub(super) fn format_plan(report: &RestoreReport, form: PlanForm, is_explained: 
     for repair in &report.notes.repairs {
         add_message(&mut plan.source, Tone::Note, "note", repair);
     }
-    for (number, title) in (1..).zip(&report.steps) {
-        plan.steps.row(Tone::Strong, &format!("{number}."), *title);
+    for row in plan_rows(&report.steps, |_| None) {
+        plan.steps.row(Tone::Strong, &format!("{}.", row.number), *row.step);
     }
     if is_explained {
         plan.effect.extend(to_sentences(&report.details));

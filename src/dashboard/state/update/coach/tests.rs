@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo};
+use crate::dashboard::state::toast::Toast;
 use crate::dashboard::state::{DashboardMode, Key, Keymap, Message, Screen, update};
 use crate::lab::view::CoachEvent;
 use crate::recording::RecordingEntry;
@@ -34,7 +35,7 @@ fn run(choice: usize) -> Effect {
 fn refused(s: &mut State, key: &str) -> String {
     assert_eq!(press(s, key), [], "{key}");
     assert!(s.overlay.is_none(), "{key}");
-    s.toasts.current.take().filter(|t| t.is_error).map(|t| t.text).unwrap_or_default()
+    s.toasts.current.take().filter(Toast::is_error).map(|t| t.text).unwrap_or_default()
 }
 
 #[test]
@@ -153,7 +154,7 @@ fn last_message(s: &mut State) -> (String, bool) {
     let next = || {
         let (toast, until) = s.toasts.current.clone().zip(s.toasts.deadline())?;
         update(s, Message::Tick(until));
-        Some((toast.text, toast.is_error))
+        Some((toast.text.clone(), toast.is_error()))
     };
     std::iter::from_fn(next).last().unwrap()
 }

@@ -119,7 +119,7 @@ fn changes_are_disabled_in_the_fleet() {
     for key in "c d D s a L R o x H P v w p n 1 2 7 tab A i".split(' ') {
         assert!(press(&mut s, key).is_empty(), "{key}");
         assert!(s.overlay.is_none() && s.screen == Screen::Fleet, "{key}");
-        assert!(s.toasts.current.take().is_some_and(|t| t.is_error), "{key} says why");
+        assert!(s.toasts.current.take().is_some_and(|t| t.is_error()), "{key} says why");
     }
     assert_eq!(press(&mut s, "r")[0], Effect::PollNow);
     assert_eq!(press(&mut s, "-"), [Effect::SetInterval(Duration::from_secs(2))]);

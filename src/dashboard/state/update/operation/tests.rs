@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::dashboard::state::Message;
+use crate::dashboard::state::toast::Toast;
 use crate::dashboard::state::update::tests::{press, state_with};
 use crate::dashboard::state::update::update;
 use crate::recording::RecordingEntry;
@@ -32,7 +33,7 @@ fn plan_does_not_change_while_its_dialog_is_open() {
     // There is a warning (no known snapshot), so the user must type m2.
     press(&mut s, "enter");
     assert!(
-        s.toasts.current.as_ref().is_some_and(|t| t.is_error && t.text.contains("type m2 first")),
+        s.toasts.current.as_ref().is_some_and(|t| t.is_error() && t.text.contains("type m2 first")),
         "{:?}",
         s.toasts.current
     );
@@ -164,7 +165,7 @@ fn quit_right_after_confirmation_asks_first() {
         &mut s,
         Message::Recorded(RecordingEntry::Refused("the cluster lock is held by another etcdtop".into())),
     );
-    assert!(s.shown.operations.operation.is_none() && s.toasts.current.as_ref().is_some_and(|t| t.is_error));
+    assert!(s.shown.operations.operation.is_none() && s.toasts.current.as_ref().is_some_and(Toast::is_error));
     assert_eq!(press(&mut s, "q"), [Effect::Quit], "a refused plan does not delay the exit");
 }
 

@@ -1,9 +1,10 @@
 //! A row for each step, with its sizes and its effect on clients.
 
+use std::time::Duration;
+
 use ratatui::layout::Rect;
 
 use crate::dashboard::state::State;
-use crate::dashboard::state::queries::operation_progress::{OperationProgress, StepProgress};
 use crate::dashboard::ui::panes::members::lag;
 use crate::dashboard::ui::style::{Mark, WARNING};
 use crate::dashboard::ui::surface::{Surface, text_columns};
@@ -13,6 +14,8 @@ use crate::dashboard::ui::text::lines::{
 use crate::dashboard::ui::text::names::{name_of, render_stored};
 use crate::dashboard::ui::text::values::value;
 use crate::dashboard::ui::widgets::table::{Column, Priority, TablePane};
+use crate::diagnose::history::series::after;
+use crate::diagnose::signals::names;
 use crate::model::cluster::upgrade::release_of;
 use crate::model::units::{age, latency, short_duration, thousands};
 use crate::model::{MemberView, Severity};
@@ -20,13 +23,14 @@ use crate::ops::EngineTimeouts;
 use crate::ops::journal::operation::{Operation, StepState};
 use crate::ops::outcome::StepOutcome;
 use crate::ops::plan::conditions::MAX_LAG;
+use crate::ops::progress::StepProgress;
 
 const fn is_current(state: &StepState) -> bool {
     matches!(state, StepState::Running(_) | StepState::Settling(..))
 }
 
 pub fn draw(state: &State, area: Rect, surface: &mut Surface, operation: &Operation) {
-    let steps = OperationProgress::new(&state.shown, operation).steps;
+    let steps = state.shown.progress_of(operation).steps;
     let member =
         |step: &StepProgress| -> Option<&MemberView> { state.shown.view.member(step.action.member()?) };
     let name = |step: &StepProgress| match (member(step), step.action.member_change()) {
@@ -54,7 +58,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface, operation: &Operat
             Column::right("AFTER", Priority::VeryHigh, after),
             Column::right("STALL", Priority::VeryHigh, stall),
             Column::right("LATENCY OF THE OTHERS", Priority::VeryLow, |step: &StepProgress| {
-                value(step.slowest_other.map(latency))
+                value(slowest_other(state, step).map(latency))
             }),
         ]);
     }
@@ -93,6 +97,15 @@ fn stall(step: &StepProgress) -> StyledLine {
         (StepState::Pending, _, estimate) => estimate,
         (_, stall, _) => stall,
     })
+}
+
+/// Returns the longest response time of the other members during the step.
+fn slowest_other(state: &State, step: &StepProgress) -> Option<Duration> {
+    let (member, [from, to]) = step.action.member().zip(step.span)?;
+    let others = state.shown.view.members.iter().filter_map(|m| m.id).filter(|id| *id != member);
+    let periods = others.flat_map(|id| after(state.shown.history().periods(id, names::RESPONSE_TIME), from));
+    let own = periods.filter(|period| period.from >= from && period.to <= to);
+    Duration::try_from_secs_f64(own.map(|period| period.max).reduce(f64::max)?).ok()
 }
 
 /// Returns what must be true before the next step.

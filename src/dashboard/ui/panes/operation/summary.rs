@@ -9,7 +9,6 @@ use ratatui::widgets::LineGauge;
 use super::instructions;
 use crate::dashboard::state::observation::snapshot_directory::name_of;
 use crate::dashboard::state::queries::header_finding::{has_deleted_keys, offers_full_compaction};
-use crate::dashboard::state::queries::operation_progress::{OperationProgress, StepProgress};
 use crate::dashboard::state::queries::watched_run::WatchedRun;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::style::{CRITICAL, FRAME, OK, PLAIN, WARNING};
@@ -28,6 +27,7 @@ use crate::ops::journal::OperationOutcome;
 use crate::ops::journal::operation::{Operation, StepState};
 use crate::ops::journal::other_operation::OtherOperation;
 use crate::ops::plan::PlanRequest;
+use crate::ops::progress::{OperationProgress, StepProgress};
 use crate::ops::table::StepKind;
 
 const MAX_GAUGE_WIDTH: u16 = 48;
@@ -38,7 +38,7 @@ pub fn draw_own(state: &State, area: Rect, surface: &mut Surface, operation: &Op
     if !operation.is_running() {
         return surface.lines(area, wrap_to(split_result(state, operation).0, area.width, area.height));
     }
-    let progress = OperationProgress::new(&state.shown, operation);
+    let progress = state.shown.progress_of(operation);
     let detail = if operation.is_stopping {
         styled(spans!["stops ", render_stored(state, stop_point(operation))], WARNING)
     } else {
@@ -52,7 +52,7 @@ pub fn draw_other(state: &State, area: Rect, surface: &mut Surface, other: &Othe
     let cluster = state.session.cluster_name(state.shown.view.cluster_id);
     let title = bold(render_stored(state, other.title.clone().without_cluster(&cluster)));
     let step = other.step.as_ref().map(|step| render_stored(state, step));
-    let Some(progress) = OperationProgress::of_other(&state.shown, other) else {
+    let Some(progress) = OperationProgress::of_other(other, &state.shown.view, state.shown.data_time) else {
         let first = join([Some(spans![title, " runs in another etcdtop"]), step], ": ");
         let since = other.since.map(|at| state.format_time(at, "since %H:%M:%S, "));
         return surface.lines(area, [first, spans![since, format!("by {}", other.by)]]);
@@ -88,7 +88,7 @@ fn draw_progress(
 
 /// Returns the progress or the result of another tool.
 pub fn watched_lines(state: &State, run: &WatchedRun) -> [StyledLine; 2] {
-    let progress = OperationProgress::of_watched(&state.shown, run);
+    let progress = run.progress(&state.shown);
     let client = match run.client() {
         Some(address) => address.to_string(),
         None => "another client".into(),
@@ -237,7 +237,7 @@ fn reclaimed(progress: &OperationProgress) -> String {
 
 /// Returns a text such as `done in 7 s`, `1.52 GiB reclaimed`, `longest stall 2.1 s (m3)`.
 fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<Sentence> {
-    let progress = OperationProgress::new(&state.shown, operation);
+    let progress = state.shown.progress_of(operation);
     let mut parts = vec![match end {
         OperationOutcome::Done => format!("done in {}", short_duration(progress.elapsed)).into(),
         other => other.describe(),

@@ -10,7 +10,7 @@ use crate::dashboard::ui::surface::{Surface, text_columns, title};
 use crate::dashboard::ui::text::lines::{
     StyledLine, bold, fields, hang, marked, muted, sections, spans, styled,
 };
-use crate::dashboard::ui::text::names::{name, name_of, render_stored, shown_state};
+use crate::dashboard::ui::text::names::{is_polled_state_shown, name, name_of, render_stored, shown_state};
 use crate::dashboard::ui::text::values::{value, warn_if};
 use crate::dashboard::ui::widgets::grid::{MEDIUM, beside};
 use crate::diagnose::host_rows::{HostRow, host_rows};
@@ -86,7 +86,7 @@ fn health(state: &State, m: &MemberView) -> Vec<Field> {
     let is_unstarted = m.state == MemberState::Unstarted;
     // The state may be older than the part of the past that was read.
     let is_older = state.shown.view.is_from_prometheus && Some(m.since) <= state.shown.history().started_at();
-    let has_start = !is_unstarted && !is_older && label == m.state.label();
+    let has_start = !is_unstarted && !is_older && is_polled_state_shown(state, m);
     let since =
         if has_start { format!(" for {}", age(state.shown.time_since(m.since))) } else { String::new() };
     let mut fields = vec![("state", marked(mark, spans![label, since]))];
