@@ -21,13 +21,13 @@ mod verdict;
 
 pub use diagnoser::{Diagnoser, Diagnosis};
 pub use evidence::{LatestSnapshot, MAX_SNAPSHOT_AGE, Sources, kept_revisions};
-pub use evidence::{NotRead, describe_unread_clients, list_not_read};
+pub use evidence::{NotRead, UnreadSource, describe_unread_clients, list_not_read};
 pub use finding::life::{Episode, Life, LifeStage};
 pub use finding::measurement::{Direction, Measurement, Unit};
 pub(crate) use finding::worst_problem_of;
 pub use finding::{Finding, FindingKey, Layer, MemberKey, Onset, Pane, RuleId, SizeThreshold};
-pub use finding::{FindingKind, Hazard, OutageRole};
-pub use recent::{EXITED_WITH_ERROR, RecentEvent, list_recent_events};
+pub use finding::{FindingKind, Hazard, Observation, OutageRole};
+pub use recent::{RecentEvent, list_recent_events};
 pub use rules::RULE_GROUPS;
 pub use tracker::changes::FindingChange;
 pub use verdict::summary;

@@ -26,7 +26,7 @@ pub use endpoint::Endpoint;
 pub use ids::{Bytes, ClusterId, MemberId, RaftIndex, Revision, Term};
 pub use keys::record::{KeyRecord, PutSample, RecordMark, WriteSample};
 pub use long_message::LongMessage;
-pub use member::{MemberState, MemberView, Quota, Role};
+pub use member::{MemberState, MemberView, MetricsError, Quota, Role};
 pub use membership::ListedMember;
 pub use metrics::MetricsSample;
 pub use severity::Severity;

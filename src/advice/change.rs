@@ -11,7 +11,7 @@
 //! `Change::new("stop process 812").measured()`. With only the log, it is
 //! `harmless!("find the process")`, and then `Change::new("stop it").only_if("if it is not etcd")`.
 
-use super::next_step::{Action, Basis, Means, NextStep};
+use super::next_step::{Action, Basis, Means, NextStep, StepId};
 use crate::model::Sentence;
 
 /// Returns a [`NextStep`] that needs no cause. The arguments are those of `sentence!`.
@@ -84,6 +84,11 @@ impl Change {
     /// See [`NextStep::with_start`].
     pub(crate) fn with_start(self) -> Self {
         Self(self.0.with_start())
+    }
+
+    /// See [`NextStep::with_id`].
+    pub(super) fn with_id(self, id: StepId) -> Self {
+        Self(self.0.with_id(id))
     }
 
     /// Replaces the placeholders in steps from a table.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use itertools::Itertools;
 
 use super::change::{Change, harmless};
-use super::next_step::NextStep;
+use super::next_step::{NextStep, StepId};
 use super::setting::AdvisedSetting;
 use crate::model::endpoint::is_loopback_url;
 use crate::model::installation::{Installation, InstallationKind};
@@ -32,7 +32,7 @@ impl ClusterEvidence {
         Installation {
             kind: local.map_or(self.connection.installation, |local| local.kind),
             unit: local.and_then(Installation::shared_unit),
-            kubectl: self.connection.pods.as_ref().map(|pods| pods.context.kubectl("").trim_end().to_owned()),
+            kubectl: self.connection.pods.as_ref().map(|pods| pods.context.kubectl_with_flags()),
             ..base
         }
     }
@@ -131,7 +131,7 @@ impl ClusterEvidence {
     pub(crate) fn give_log_advice(&self, installation: &Installation) -> NextStep {
         harmless!("diagnose its log")
             .by_shell(self.log_command(installation, installation.row().print_log))
-            .about_log()
+            .with_id(StepId::ReadLog)
     }
 
     fn log_command(&self, installation: &Installation, print: Option<&str>) -> String {

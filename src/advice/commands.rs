@@ -98,11 +98,15 @@ impl KubeContext {
     /// Returns a command line of kubectl for the user.
     /// The caller quotes values in `arguments` with [`shell_quoted`].
     pub fn kubectl(&self, arguments: &str) -> String {
+        format!("{} {arguments}", self.kubectl_with_flags())
+    }
+
+    pub(super) fn kubectl_with_flags(&self) -> String {
         let file = self.kubeconfig.iter().map(|file| format!(" --kubeconfig={}", shell_quoted(file)));
         let file = file.collect::<String>();
         let name = shell_quoted(&self.name);
         let namespace = shell_quoted(&self.namespace);
-        format!("kubectl{file} --context={name} --namespace={namespace} {arguments}")
+        format!("kubectl{file} --context={name} --namespace={namespace}")
     }
 }
 

@@ -19,7 +19,7 @@ pub(crate) mod word_check;
 use std::path::Path;
 
 use super::change::{Change, harmless};
-use super::next_step::NextStep;
+use super::next_step::{NextStep, StepId};
 use crate::advice::guide::GuideLine;
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::text::{printable, quoted_path, shell_quoted};
@@ -144,7 +144,7 @@ impl Installation {
 
     /// Returns the step that shows etcd's log.
     pub fn log_advice(&self) -> NextStep {
-        self.steps((self.row().read_log)(), &[]).about_log()
+        self.steps((self.row().read_log)(), &[]).with_id(StepId::ReadLog)
     }
 }
 

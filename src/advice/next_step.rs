@@ -6,6 +6,7 @@
 use std::fmt;
 
 use itertools::Itertools;
+use serde::Deserialize;
 
 use super::copy_table::CopyRow;
 use crate::model::text::{printable, shell_quoted};
@@ -118,6 +119,21 @@ pub enum Basis {
     Conditional,
 }
 
+/// Identifies a step that later code looks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StepId {
+    /// To read the log of etcd.
+    ReadLog,
+    /// Its command makes systemd start a unit.
+    StartUnit,
+    /// To find the client with many connections.
+    FindClient,
+    FasterDisk,
+    /// To copy the data of a stopped member before its start.
+    PrivateCopy,
+}
+
 /// One step of a [`NextStep`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Instruction {
@@ -127,10 +143,7 @@ pub struct Instruction {
     pub text: Sentence,
     pub means: Means,
     pub basis: Basis,
-    /// Whether the step is to read the log of etcd.
-    is_about_log: bool,
-    /// Whether the command makes systemd start a unit.
-    starts_unit: bool,
+    pub id: Option<StepId>,
 }
 
 impl Instruction {
@@ -201,14 +214,7 @@ pub struct NextStep {
 impl NextStep {
     /// Returns one step without a command. Only `harmless!` and `Change` call it.
     pub(crate) fn unchecked(text: Sentence) -> Self {
-        let step = Instruction {
-            host: None,
-            text,
-            means: Means::Advice,
-            basis: Basis::Harmless,
-            is_about_log: false,
-            starts_unit: false,
-        };
+        let step = Instruction { host: None, text, means: Means::Advice, basis: Basis::Harmless, id: None };
         Self { steps: vec![step], ..Self::default() }
     }
 
@@ -334,7 +340,8 @@ impl NextStep {
     #[must_use]
     pub fn then_start(self, mut start: Self) -> Self {
         let may_edit_unit = self.steps.iter().any(|step| step.means == Means::Advice);
-        for step in start.steps.iter_mut().filter(|step| may_edit_unit && step.starts_unit) {
+        for step in start.steps.iter_mut().filter(|step| may_edit_unit && step.id == Some(StepId::StartUnit))
+        {
             if let Means::Shell(command) = &mut step.means {
                 command.insert_str(0, "systemctl daemon-reload && ");
             }
@@ -384,20 +391,11 @@ impl NextStep {
         self.has_start
     }
 
-    /// Marks the steps for [`Self::then_start`].
+    /// Gives each step this id.
     #[must_use]
-    pub(super) fn starting_unit(mut self) -> Self {
+    pub(crate) fn with_id(mut self, id: StepId) -> Self {
         for step in &mut self.steps {
-            step.starts_unit = true;
-        }
-        self
-    }
-
-    /// Marks the steps for [`Self::with_log_screen`].
-    #[must_use]
-    pub(crate) fn about_log(mut self) -> Self {
-        for step in &mut self.steps {
-            step.is_about_log = true;
+            step.id = Some(id);
         }
         self
     }
@@ -405,7 +403,7 @@ impl NextStep {
     /// Replaces the steps that read the log of etcd, for a dashboard that has this log.
     #[must_use]
     pub(crate) fn with_log_screen(mut self) -> Self {
-        for step in self.steps.iter_mut().filter(|step| step.is_about_log) {
+        for step in self.steps.iter_mut().filter(|step| step.id == Some(StepId::ReadLog)) {
             step.host = None;
             step.text = "see etcd's log".into();
             step.means = Means::Action(Action::ShowLog);
@@ -453,7 +451,7 @@ impl NextStep {
                 None => {}
             }
             // The Log screen may have only the log of another member.
-            step.is_about_log = false;
+            step.id.take_if(|id| *id == StepId::ReadLog);
             is_named = true;
         }
         self
@@ -472,15 +470,14 @@ impl NextStep {
         self
     }
 
-    /// Removes the steps that have the text of a step of `other`.
-    pub(crate) fn remove(&mut self, other: &Self) {
-        self.steps.retain(|step| other.steps.iter().all(|removed| removed.text != step.text));
+    /// Removes the steps with this id.
+    pub(crate) fn remove(&mut self, id: StepId) {
+        self.steps.retain(|step| step.id != Some(id));
     }
 
-    /// Replaces the first step that has the text of a step of `old`.
-    pub(crate) fn replace(&mut self, old: &Self, new: Self) {
-        let is_old = |step: &Instruction| old.steps.iter().any(|old| old.text == step.text);
-        if let Some(index) = self.steps.iter().position(is_old) {
+    /// Replaces the first step with this id.
+    pub(crate) fn replace(&mut self, id: StepId, new: Self) {
+        if let Some(index) = self.steps.iter().position(|step| step.id == Some(id)) {
             self.steps.splice(index..=index, new.steps);
         }
     }

@@ -5,13 +5,13 @@ use std::net::IpAddr;
 use itertools::Itertools;
 
 use super::change::{Change, harmless};
-use super::next_step::NextStep;
+use super::next_step::{NextStep, StepId};
 use crate::model::MemberView;
 use crate::model::endpoint::parse_urls;
 use crate::model::text::shell_quoted;
 
 pub(crate) fn find_client() -> NextStep {
-    harmless!("find the client with many connections").by_shell("ss -tnp")
+    harmless!("find the client with many connections").by_shell("ss -tnp").with_id(StepId::FindClient)
 }
 
 pub(crate) fn repair_client() -> NextStep {

@@ -189,11 +189,7 @@ impl Collector {
     }
 
     pub fn not_read(&self) -> Vec<NotRead> {
-        let files = self.host_failure.map(|reason| NotRead {
-            source: "files",
-            members: Vec::new(),
-            reason: reason.into(),
-        });
+        let files = self.host_failure.map(|reason| NotRead::files(reason.into()));
         list_not_read(&self.view).into_iter().chain(files).collect()
     }
 

@@ -137,13 +137,32 @@ pub fn kept_revisions(view: &ClusterView, history: &ClusterHistory) -> Option<(u
     Some((u64::try_from(kept).unwrap_or_default(), compact_revision))
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, strum::Display)]
+#[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
+pub enum UnreadSource {
+    Metrics,
+    Host,
+    Log,
+    /// The files of this host.
+    Files,
+}
+
 /// A source that was not read on some members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct NotRead {
-    /// `metrics`, `host`, `log`, or `files` for the files of this host.
-    pub source: &'static str,
+    pub source: UnreadSource,
     pub members: Vec<String>,
     pub reason: String,
+    /// Whether it only follows from members that are down, or on another host.
+    #[serde(skip)]
+    pub is_expected: bool,
+}
+
+impl NotRead {
+    pub const fn files(reason: String) -> Self {
+        Self { source: UnreadSource::Files, members: Vec::new(), reason, is_expected: false }
+    }
 }
 
 const NOT_ON_HOST: &str = "not found on this host";
@@ -151,19 +170,17 @@ const NOT_ON_HOST: &str = "not found on this host";
 /// Returns the unread sources of the members that have a state. Members with the same reason share an entry.
 pub fn list_not_read(evidence: &ClusterEvidence) -> Vec<NotRead> {
     let mut list = Vec::new();
-    list.extend(group_by_reason(evidence, "metrics", why_no_metrics));
-    list.extend(group_by_reason(evidence, "host", |m| why_no_host(evidence, m)));
-    list.extend(group_by_reason(evidence, "log", |m| why_no_log(evidence, m)));
-    for hung in &evidence.hung_mounts {
-        list.push(NotRead { source: "files", members: Vec::new(), reason: hung.to_string() });
-    }
+    list.extend(group_by_reason(evidence, UnreadSource::Metrics, why_no_metrics));
+    list.extend(group_by_reason(evidence, UnreadSource::Host, |m| why_no_host(evidence, m)));
+    list.extend(group_by_reason(evidence, UnreadSource::Log, |m| why_no_log(evidence, m)));
+    list.extend(evidence.hung_mounts.iter().map(|hung| NotRead::files(hung.to_string())));
     list
 }
 
 /// `reason_of` returns `None` if the source was read on that member.
 fn group_by_reason(
     evidence: &ClusterEvidence,
-    source: &'static str,
+    source: UnreadSource,
     reason_of: impl Fn(&MemberView) -> Option<String>,
 ) -> Vec<NotRead> {
     let mut list = Vec::<NotRead>::new();
@@ -172,9 +189,14 @@ fn group_by_reason(
             continue;
         }
         let Some(reason) = reason_of(m) else { continue };
+        let is_in_reach = source == UnreadSource::Metrics || evidence.of(m).host.is_some();
+        let is_expected = !m.state.is_responding() || !is_in_reach;
         match list.iter_mut().find(|entry| entry.reason == reason) {
-            Some(entry) => entry.members.push(m.label()),
-            None => list.push(NotRead { source, members: vec![m.label()], reason }),
+            Some(entry) => {
+                entry.members.push(m.label());
+                entry.is_expected &= is_expected;
+            }
+            None => list.push(NotRead { source, members: vec![m.label()], reason, is_expected }),
         }
     }
     list

@@ -21,6 +21,7 @@ pub mod measurement;
 pub mod reports;
 
 use std::cmp::Reverse;
+use std::hash::Hash;
 
 use itertools::Itertools;
 use jiff::Timestamp;
@@ -33,11 +34,13 @@ use self::measurement::Measurement;
 use self::reports::{Culprit, LoadReport, ResourceReport, SettingsReport};
 use crate::advice::next_step::NextStep;
 pub use crate::model::MemberKey;
-use crate::model::host::clients::ClientOrder;
-use crate::model::host::usage::Resource;
+use crate::model::host::clients::{ClientName, ClientOrder};
+use crate::model::host::usage::{ConsumerName, Resource};
 use crate::model::log::Cause;
 use crate::model::units::{age, time_between};
-use crate::model::{AlarmKind, ClusterView, Conflict, MemberId, MemberView, Part, Sentence, Severity};
+use crate::model::{
+    AlarmKind, ClusterView, Conflict, MemberId, MemberView, Part, Sentence, Severity, UntrustedText,
+};
 
 /// The order from cause to effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
@@ -110,6 +113,8 @@ pub struct Finding {
     pub members: Vec<MemberKey>,
     /// The other members that it complains about.
     pub peers: Vec<MemberKey>,
+    /// The addresses of peers in its statement, each with its port.
+    pub(in crate::diagnose) peer_addresses: Vec<String>,
     /// The problem has lasted since this time, or longer.
     pub since: Option<Timestamp>,
     /// The tracker continues it from view to view.
@@ -146,13 +151,27 @@ pub struct Finding {
     pub(in crate::diagnose) context: IncidentContext,
 }
 
+/// A line that is always shown below a finding.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Observation {
+    pub line: Sentence,
+    /// The member, if the line says that it is missing now.
+    pub missing_member: Option<MemberKey>,
+}
+
+impl From<Sentence> for Observation {
+    fn from(line: Sentence) -> Self {
+        Self { line, missing_member: None }
+    }
+}
+
 /// What the tracker and the incident add to the finding of a rule.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(in crate::diagnose) struct IncidentContext {
     /// See [`Finding::parts`]. Empty if the finding explains no other one.
     pub parts: Vec<Finding>,
     pub effect_evidence: Vec<Sentence>,
-    pub effect_observations: Vec<Sentence>,
+    pub effect_observations: Vec<Observation>,
     pub settings: SettingsReport,
     /// `None` unless the finding is about disk, CPU or memory.
     pub resource: Option<ResourceReport>,
@@ -162,7 +181,7 @@ pub(in crate::diagnose) struct IncidentContext {
     /// `cause unknown` or a possible cause, followed by the unusual signals and log lines.
     pub unknown_cause: Vec<Sentence>,
     /// The lines about the quorum, and about the members of an outage.
-    pub cluster_observations: Vec<Sentence>,
+    pub cluster_observations: Vec<Observation>,
 }
 
 impl Finding {
@@ -201,6 +220,7 @@ impl Finding {
             observations: Vec::new(),
             settings: Vec::new(),
             peers: Vec::new(),
+            peer_addresses: Vec::new(),
             context: IncidentContext::default(),
             meaning,
         }
@@ -233,36 +253,66 @@ impl Finding {
 
     /// Returns the lines that are shown on request: those of the rule, then those about its effects.
     pub fn all_evidence(&self) -> Vec<Sentence> {
-        self.without_repeats(self.evidence.iter().chain(&self.context.effect_evidence))
+        self.without_repeats(self.evidence.iter().chain(&self.context.effect_evidence).cloned())
     }
 
     /// Returns the lines that are always shown below the finding. Those about its cause are first.
     pub fn all_observations(&self) -> Vec<Sentence> {
-        let context = &self.context;
-        let resource = context.resource.iter();
-        let lines = itertools::chain!(
-            resource.clone().flat_map(|report| &report.culprit_observations),
-            &self.observations,
-            &context.settings.observations,
-            &context.effect_observations,
-            resource.flat_map(|report| &report.other_observations),
-            &context.load.observations,
-            &context.cluster_observations,
-        );
-        [context.unknown_cause.clone(), self.without_repeats(lines)].concat()
+        self.observations_with_members().into_iter().map(|observation| observation.line).collect()
     }
 
-    /// Returns whether its line or one of its observations has `text`.
-    pub(crate) fn mentions(&self, text: &str) -> bool {
-        self.all_observations()
-            .into_iter()
-            .chain([self.full_line()])
-            .any(|line| line.to_string().contains(text))
+    /// See [`Self::all_observations`].
+    pub fn observations_with_members(&self) -> Vec<Observation> {
+        let context = &self.context;
+        let resource = context.resource.iter();
+        let plain = |lines: &[Sentence]| lines.iter().cloned().map(Observation::from).collect_vec();
+        let lines = itertools::chain!(
+            resource.clone().flat_map(|report| plain(&report.culprit_observations)),
+            plain(&self.observations),
+            plain(&context.settings.observations),
+            context.effect_observations.clone(),
+            resource.flat_map(|report| plain(&report.other_observations)),
+            plain(&context.load.observations),
+            context.cluster_observations.clone(),
+        );
+        [plain(&context.unknown_cause), self.without_repeats(lines)].concat()
+    }
+
+    /// Returns whether it is a problem whose line or observations quote this message of etcd or its supervisor.
+    /// A quote from the journal of a unit can be a whole line, of which the message is a part.
+    pub(crate) fn quotes(&self, message: &UntrustedText) -> bool {
+        let lines = [vec![self.line()], self.all_observations()].concat();
+        let mut parts = lines.iter().flat_map(Sentence::parts);
+        self.is_problem()
+            && parts.any(|part| matches!(part, Part::Quote(quote) if quote.raw().contains(message.raw())))
+    }
+
+    /// Returns whether a short report of it has this client. Of a note, that has only the line.
+    pub(in crate::diagnose) fn names_client(&self, client: &ClientName) -> bool {
+        self.context.load.top.client.as_ref() == Some(client)
+            || self.shown_contexts().any(|context| context.load.clients.contains(client))
+    }
+
+    /// Like [`Self::names_client`], for a consumer of the host.
+    pub(in crate::diagnose) fn names_consumer(&self, consumer: &ConsumerName) -> bool {
+        let mut reports = self.shown_contexts().flat_map(|context| &context.resource);
+        self.culprit().is_some_and(|culprit| culprit.consumer == *consumer)
+            || reports.any(|report| report.consumers.contains(consumer))
+    }
+
+    /// Returns whether it is a problem that says which consumers etcdtop cannot see.
+    pub(crate) fn names_blind_spot(&self) -> bool {
+        self.shown_contexts().flat_map(|context| &context.resource).any(|report| report.blind_spot.is_some())
+    }
+
+    /// Returns the contexts whose observations a short report has.
+    fn shown_contexts(&self) -> impl Iterator<Item = &IncidentContext> {
+        std::iter::once(self).chain(self.effects()).map(|f| &f.context).filter(|_| self.is_problem())
     }
 
     /// A cause and its effects often have the same lines.
-    fn without_repeats<'a>(&self, lines: impl Iterator<Item = &'a Sentence>) -> Vec<Sentence> {
-        if self.has_effects() { lines.unique().cloned().collect() } else { lines.cloned().collect() }
+    fn without_repeats<T: Clone + Eq + Hash>(&self, lines: impl Iterator<Item = T>) -> Vec<T> {
+        if self.has_effects() { lines.unique().collect() } else { lines.collect() }
     }
 
     /// Returns where the dashboard shows the evidence. A resource of this host goes before the pane of the rule.

@@ -15,8 +15,7 @@ mod unknown_cause;
 
 use super::evidence::Evidence;
 use super::finding::Finding;
-use super::signals::slow_disk;
-use crate::advice::open_files::find_client;
+use crate::advice::next_step::StepId;
 use crate::model::sentence;
 
 pub(super) use self::merge::merge;
@@ -41,11 +40,11 @@ pub(super) fn combine(input: &Evidence<'_>, mut found: Vec<Finding>) -> Vec<Find
             finding.context.load = load::find_source(input, finding);
         }
         if let Some(step) = &finding.context.load.find_process {
-            finding.next.replace(&find_client(), step.clone());
+            finding.next.replace(StepId::FindClient, step.clone());
         }
         if let Some(report) = &finding.context.resource {
             if report.has_unexplained_traffic {
-                finding.next.remove(&slow_disk());
+                finding.next.remove(StepId::FasterDisk);
             }
             finding.next.insert_after_actions(report.steps.clone());
         }
@@ -55,7 +54,7 @@ pub(super) fn combine(input: &Evidence<'_>, mut found: Vec<Finding>) -> Vec<Find
     if let Some(first) = findings.first_mut()
         && let Some(quorum) = input.view.peer_quorum()
     {
-        first.context.cluster_observations.push(sentence!("{quorum}"));
+        first.context.cluster_observations.push(sentence!("{quorum}").into());
     }
     for finding in &mut findings {
         postpone::postpone_steps(input, finding);

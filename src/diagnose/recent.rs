@@ -23,7 +23,7 @@ use crate::model::log::entry::EntryLevel;
 use crate::model::log::{Cause, LogEvent, LogReport, Tally};
 use crate::model::metrics::RECENT;
 use crate::model::units::{latency, time_between};
-use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberView};
+use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberView, UntrustedText};
 
 /// More defragmentations of one member share a row, so that a frequent job hides no other event.
 const MAX_DEFRAGMENTATION_ROWS: usize = 2;
@@ -34,8 +34,7 @@ const RESTART_TIME: Duration = Duration::from_secs(30);
 /// From a start or a move of the leader until all members know of it.
 const SPREAD_TIME: Duration = Duration::from_secs(3);
 
-/// The text of an event. The error follows after a colon, if the log has it.
-pub const EXITED_WITH_ERROR: &str = "exited with an error";
+const EXITED_WITH_ERROR: &str = "exited with an error";
 
 /// Something that has happened once, or several times.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -47,11 +46,27 @@ pub struct RecentEvent {
     /// The name of a member, `etcdtop`, or `ended` for a finding.
     pub member: String,
     pub text: String,
+    /// The error at the end of `text`, if etcd has exited with it.
+    #[serde(skip)]
+    exit_error: Option<UntrustedText>,
 }
 
 impl RecentEvent {
     pub fn new(at: Timestamp, member: String, text: String) -> Self {
-        Self { at, first_at: at, count: 1, member, text }
+        Self { at, first_at: at, count: 1, member, text, exit_error: None }
+    }
+
+    /// Returns the text. It lacks the error of an exit if `finding` quotes that.
+    pub fn text_beside(&self, finding: Option<&Finding>) -> &str {
+        match (&self.exit_error, finding) {
+            (Some(error), Some(finding)) if finding.quotes(error) => EXITED_WITH_ERROR,
+            _ => &self.text,
+        }
+    }
+
+    fn with_exit_error(self, error: Option<UntrustedText>) -> Self {
+        let Some(error) = error else { return self };
+        Self { text: format!("{}: {error}", self.text), exit_error: Some(error), ..self }
     }
 
     fn from_finding(finding: &Finding) -> Option<Self> {
@@ -256,7 +271,9 @@ fn from_logged_events(evidence: &ClusterEvidence, m: &MemberView, log: &LogRepor
     let mut process_event = None;
     for &(at, event) in &log.events {
         if let Some(text) = describe_logged_event(evidence, log, at, event, process_event) {
-            events.push(RecentEvent::new(at, m.label(), text));
+            let error =
+                if event == LogEvent::Failed { logged_failure(log, at, EntryLevel::Fatal) } else { None };
+            events.push(RecentEvent::new(at, m.label(), text).with_exit_error(error));
         }
         if matches!(event, LogEvent::Started | LogEvent::Stopped | LogEvent::Failed) {
             process_event = Some(event);
@@ -275,10 +292,7 @@ fn describe_logged_event(
 ) -> Option<String> {
     match event {
         LogEvent::Started => Some(describe_start(process_event).into()),
-        LogEvent::Failed => match logged_failure(log, at, EntryLevel::Fatal) {
-            Some(error) => Some(format!("{EXITED_WITH_ERROR}: {error}")),
-            None => Some(EXITED_WITH_ERROR.into()),
-        },
+        LogEvent::Failed => Some(EXITED_WITH_ERROR.into()),
         LogEvent::LeaderLost => {
             let is_running = matches!(process_event, Some(LogEvent::Started) | None);
             if !is_running || is_near_start(evidence, None, at) || is_near_leader_move(evidence, at) {
@@ -289,9 +303,10 @@ fn describe_logged_event(
         LogEvent::LeaderMoved if !is_near_start(evidence, None, at) => {
             Some("took part in a leader transfer".into())
         }
-        LogEvent::DefragmentationFailed => Some(
-            logged_failure(log, at, EntryLevel::Warning).unwrap_or_else(|| "failed to defragment".into()),
-        ),
+        LogEvent::DefragmentationFailed => {
+            let error = logged_failure(log, at, EntryLevel::Warning);
+            Some(error.map_or("failed to defragment".into(), |error| error.to_string()))
+        }
         _ => None,
     }
 }
@@ -342,16 +357,20 @@ fn from_logged_warnings(
             _ => continue,
         };
         if let Some((first_at, at)) = tally.first_at.zip(tally.last_at) {
-            events.push(RecentEvent { at, first_at, count: tally.count, member: m.label(), text });
+            events.push(RecentEvent {
+                first_at,
+                count: tally.count,
+                ..RecentEvent::new(at, m.label(), text)
+            });
         }
     }
     events
 }
 
 /// Returns the text of the failure that etcd has logged at this time.
-fn logged_failure(log: &LogReport, at: Timestamp, level: EntryLevel) -> Option<String> {
+fn logged_failure(log: &LogReport, at: Timestamp, level: EntryLevel) -> Option<UntrustedText> {
     let mut failures = log.entries.iter().filter(|entry| entry.level == level && entry.is_failure());
-    Some(failures.find(|entry| (entry.first_at..=entry.last_at).contains(&at))?.text.to_string())
+    Some(failures.find(|entry| (entry.first_at..=entry.last_at).contains(&at))?.text.clone())
 }
 
 /// etcd logs several lines for one lost connection. So from the returned time on, only its counter is used.
@@ -375,4 +394,24 @@ fn is_worth_listing(
     let is_restart =
         peer.is_some() && (is_near_start(evidence, peer, at) || is_near_start(evidence, m.id, at));
     time_between(at, evidence.at) <= RECENT && !is_restart
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::advice::next_step::NextStep;
+    use crate::diagnose::RuleId;
+    use crate::model::{Part, Severity};
+
+    #[test]
+    fn exit_has_its_error_unless_the_finding_quotes_it() {
+        let error = UntrustedText::from("open /a: denied");
+        let exit = RecentEvent::new(Timestamp::default(), "m1".into(), EXITED_WITH_ERROR.into())
+            .with_exit_error(Some(error.clone()));
+        let mut f =
+            Finding::new(RuleId::LocalMemberDown, None, Severity::Critical, "", NextStep::default(), "");
+        assert!(exit.text_beside(Some(&f)).ends_with(error.raw()));
+        f.add_observation(Part::Quote(error));
+        assert_eq!(exit.text_beside(Some(&f)), EXITED_WITH_ERROR);
+    }
 }

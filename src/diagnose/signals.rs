@@ -8,7 +8,6 @@ mod signal;
 pub(crate) mod thresholds;
 mod unlisted;
 
-pub(super) use resources::slow_disk;
 pub(super) use signal::{Counter, CounterStart, Measure, ReadIndex, Scope, float};
 pub use signal::{Signal, Subject};
 

@@ -295,7 +295,8 @@ fn each_rule_finds_its_problem() {
             "metrics_missing",
             Severity::Note,
             changed(|v| {
-                v.members[0].metrics_error = Some("/metrics returns status 404".into());
+                v.members[0].metrics_error =
+                    Some(crate::model::MetricsError::Other("/metrics returns status 404".into()));
             }),
         ),
         (
@@ -459,7 +460,7 @@ fn host_rules_find_full_disk_memory_limit_and_missing_compaction() {
     assert_eq!(found(&free_disk(364)), []);
     assert_eq!(found(&free_disk(363)), [("disk_nearly_full", Severity::Warning)]);
     assert_eq!(found(&free_disk(63)), [("disk_nearly_full", Severity::Critical)]);
-    assert_eq!(found(&|host| host.disk = Err("it hangs")), []);
+    assert_eq!(found(&|host| host.disk = Err(crate::model::host::DiskError::TimedOut)), []);
     assert_eq!(found(&|host| host.memory_limit = Ok(Some(Bytes(130 << 20)))), []);
     assert_eq!(
         found(&|host| host.memory_limit = Ok(Some(Bytes(120 << 20)))),

@@ -32,12 +32,23 @@ pub type HostValue<T> = Result<T, &'static str>;
 /// Reason for a [`HostValue`] that was not read in time.
 pub const TIMED_OUT: &str = "the read timed out; a disk may hang";
 
+/// Why the disk of a member is unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DiskError {
+    #[error("{TIMED_OUT}")]
+    TimedOut,
+    #[error("the file system reports no size")]
+    NoSize,
+    #[error("etcd has no open database file")]
+    NoDatabase,
+}
+
 /// Host data of a member that runs on the host of etcdtop.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MemberHost {
     pub pid: u32,
     pub state: ProcessState,
-    pub disk: HostValue<DataDisk>,
+    pub disk: Result<DataDisk, DiskError>,
     pub memory: HostValue<EtcdMemory>,
     pub memory_limit: HostValue<Option<Bytes>>,
     pub cpu_wait: HostValue<CpuWait>,

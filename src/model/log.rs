@@ -17,6 +17,7 @@ use jiff::Timestamp;
 use super::ids::{Bytes, MemberId};
 use super::installation::InstallationKind;
 use super::text::UntrustedText;
+use super::{Part, Sentence, sentence};
 use entry::{LogEntry, SlowRequests};
 
 /// What one member has logged. Its texts are short, and have no token or password.
@@ -81,8 +82,8 @@ pub struct LogError {
 
 impl LogError {
     /// Returns the line that shows the error below a finding.
-    pub(crate) fn observation(&self) -> String {
-        format!("its log says: {}", self.quote)
+    pub(crate) fn observation(&self) -> Sentence {
+        sentence!("its log says: {}", Part::Quote(self.quote.clone()))
     }
 
     /// Returns the words of the quote, which can be paths, addresses and flags. They are not safe to print.

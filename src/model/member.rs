@@ -326,7 +326,7 @@ pub struct MemberView {
     pub metrics_requested_at: Option<Timestamp>,
     /// The last scrape, successful or not, was requested at this time.
     pub scrape_requested_at: Option<Timestamp>,
-    pub metrics_error: Option<UntrustedText>,
+    pub metrics_error: Option<MetricsError>,
     /// How far the member's clock is ahead of ours, from the `Date` headers of its responses.
     pub clock: Option<ClockOffset>,
     pub certificate: Option<PeerCertificate>,
@@ -337,8 +337,17 @@ pub struct MemberView {
     pub lag: Option<u64>,
 }
 
-/// The `metrics_error` of an etcd with `--listen-client-http-urls`.
-pub(crate) const ONLY_GRPC: &str = "its client port serves only gRPC";
+/// Why the last scrape of a member has failed. Recordings store the message.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum MetricsError {
+    /// etcd has `--listen-client-http-urls`.
+    #[error("its client port serves only gRPC")]
+    #[serde(rename = "its client port serves only gRPC")]
+    OnlyGrpc,
+    #[error("{0}")]
+    #[serde(untagged)]
+    Other(UntrustedText),
+}
 
 /// The `detail` of a member whose endpoint must not get the password.
 pub(crate) const NO_PASSWORD: &str = "the password was not sent, because plain http does not encrypt it. \
@@ -448,7 +457,7 @@ impl MemberView {
 
     /// Returns whether it has no metrics because its client port does not speak HTTP.
     pub(crate) fn serves_only_grpc(&self) -> bool {
-        self.metrics_error.as_ref().is_some_and(|error| error.raw() == ONLY_GRPC)
+        self.metrics_error == Some(MetricsError::OnlyGrpc)
     }
 
     /// Returns whether nothing answers at its endpoint.
@@ -609,5 +618,16 @@ mod tests {
         // A clock was set back, so the older range is void.
         let set = ClockOffset::from_http_date(at(1_000), at(1_100), at(1_120));
         assert_eq!(offset.intersect(set), set);
+    }
+
+    #[test]
+    fn recording_has_the_message_of_a_metrics_error() {
+        for (stored, error) in [
+            ("its client port serves only gRPC", MetricsError::OnlyGrpc),
+            ("status 404", MetricsError::Other("status 404".into())),
+        ] {
+            assert_eq!(serde_json::to_value(&error).unwrap(), stored);
+            assert_eq!(serde_json::from_value::<MetricsError>(stored.into()).unwrap(), error);
+        }
     }
 }

@@ -20,7 +20,7 @@ use crate::host::{
 };
 use crate::model::host::clients::ClientLoad;
 use crate::model::host::usage::HostUsage;
-use crate::model::host::{HostValue, MemberHost, TIMED_OUT};
+use crate::model::host::{DiskError, HostValue, MemberHost, TIMED_OUT};
 use crate::model::{ClusterEvidence, ClusterView};
 use crate::os::blocking::BlockingState;
 use clients::ClientMeter;
@@ -155,7 +155,7 @@ impl HostPoller {
             Some(readings) => *self.readings() = readings,
             None => {
                 for host in self.readings().values_mut().flat_map(Arc::make_mut) {
-                    host.disk = Err(TIMED_OUT);
+                    host.disk = Err(DiskError::TimedOut);
                 }
             }
         }

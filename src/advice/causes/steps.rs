@@ -6,8 +6,7 @@ use itertools::Itertools;
 use serde::Deserialize;
 
 use crate::advice::change::Change;
-use crate::advice::next_step::{Means, NextStep};
-use crate::advice::verbs::is_harmless;
+use crate::advice::next_step::{Means, NextStep, StepId};
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::log::LogError;
 use crate::model::text::{quoted_path, shell_quoted};
@@ -15,45 +14,74 @@ use crate::model::{Part, Sentence};
 
 /// A step in `assets/etcd-causes.toml`.
 #[derive(Debug, PartialEq, Eq, Deserialize)]
-#[serde(untagged, deny_unknown_fields)]
+#[serde(untagged)]
 pub enum CauseStep {
-    Advice(String),
-    Shell { host: Option<String>, text: String, shell: String, fallback: Option<String> },
-    Etcdtop { text: String, etcdtop: String },
+    Harmless(String),
+    Table(StepTable),
 }
 
-/// Returns the steps. Those that change something and do not start with "if" still need their basis.
+/// The start of that file explains the fields.
+#[derive(Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StepTable {
+    text: String,
+    #[serde(default)]
+    is_change: bool,
+    condition: Option<String>,
+    id: Option<StepId>,
+    host: Option<String>,
+    etcdtop: Option<String>,
+    shell: Option<String>,
+    fallback: Option<String>,
+}
+
+/// Returns the steps. A change without a condition of its own still needs its basis.
 pub(super) fn join_steps(
     steps: &[CauseStep],
     installation: &Installation,
     error: Option<&LogError>,
 ) -> Change {
-    let mut all = Change::from(NextStep::default());
+    let fill = |text| with_flags(&installation.fill(text, &[]));
+    let mut all = Change::default();
     for step in steps {
         all = all.then(match step {
-            CauseStep::Advice(text) => from_text(&installation.fill(text, &[])),
-            CauseStep::Etcdtop { text, etcdtop } => from_text(text).by_etcdtop(etcdtop),
-            CauseStep::Shell { host, text, shell, fallback } => {
-                let mut commands = std::iter::once(shell).chain(fallback);
-                let command = commands.find_map(|command| fill_command(command, installation, error));
-                let step = from_text(text).by(command.map_or(Means::Advice, Means::Shell));
-                if let Some(host) = host { step.on(host) } else { step }
+            CauseStep::Harmless(text) => harmless_step(fill(text)),
+            CauseStep::Table(table) => {
+                let step = match &table.condition {
+                    Some(condition) => Change::new(fill(&table.text)).only_if(fill(condition)).into(),
+                    None if table.is_change => Change::new(fill(&table.text)),
+                    None => harmless_step(fill(&table.text)),
+                };
+                let mut step = step.by(table.means(installation, error));
+                if let Some(id) = table.id {
+                    step = step.with_id(id);
+                }
+                if let Some(host) = &table.host { step.on(host) } else { step }
             }
         });
     }
     all
 }
 
-#[expect(clippy::disallowed_methods, reason = "`is_harmless` has checked the text")]
-fn from_text(text: &str) -> Change {
-    if is_harmless(text) {
-        return NextStep::unchecked(with_flags(text)).into();
-    }
-    match text.split_once(", ") {
-        Some((condition, change)) if condition.starts_with("if ") => {
-            Change::new(with_flags(change)).only_if(with_flags(condition)).into()
+#[expect(clippy::disallowed_methods, reason = "a test checks the verb of each such step")]
+fn harmless_step(text: Sentence) -> Change {
+    NextStep::unchecked(text).into()
+}
+
+impl StepTable {
+    fn means(&self, installation: &Installation, error: Option<&LogError>) -> Means {
+        match &self.etcdtop {
+            // The connection flags of this run do not fit another host.
+            Some(arguments) if self.host.is_some() => Means::Shell(format!("etcdtop {arguments}")),
+            Some(arguments) => Means::Etcdtop(arguments.clone()),
+            // Talos and the image of etcd have no shell.
+            None if !installation.row().can_inspect_host => Means::Advice,
+            None => {
+                let mut commands = self.shell.iter().chain(&self.fallback);
+                let command = commands.find_map(|command| fill_command(command, installation, error));
+                command.map_or(Means::Advice, Means::Shell)
+            }
         }
-        _ => Change::new(with_flags(text)),
     }
 }
 
@@ -64,10 +92,6 @@ fn with_flags(template: &str) -> Sentence {
 
 /// Returns `None` if the command would not run as it is.
 fn fill_command(command: &str, installation: &Installation, error: Option<&LogError>) -> Option<String> {
-    // Talos and the image of etcd have no shell.
-    if !installation.row().can_inspect_host && !command.starts_with("etcdtop ") {
-        return None;
-    }
     let mut pieces = command.split('{');
     let mut filled = pieces.next()?.to_owned();
     for piece in pieces {

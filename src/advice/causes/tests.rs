@@ -3,6 +3,7 @@ use strum::IntoEnumIterator;
 
 use super::*;
 use crate::advice::next_step::Basis;
+use crate::advice::verbs::is_harmless;
 use crate::model::installation::InstallationKind;
 
 #[test]
@@ -41,6 +42,18 @@ fn each_change_has_a_condition_or_a_certain_error() {
             assert!(changes == [0] && !row.look.is_empty() && !row.is_certain, "{cause:?}");
         } else {
             assert!(changes.is_empty() || row.is_certain, "{cause:?} needs a condition");
+        }
+    }
+}
+
+#[test]
+fn step_that_the_table_calls_harmless_has_a_harmless_verb() {
+    for (cause, kind) in Cause::iter().cartesian_product(InstallationKind::iter()) {
+        let installation = kind.into();
+        let look = LogError { known: Some(cause), quote: "".into() }.look(&installation);
+        let all = look.then(cause.repair(&installation).unwrap_or_default().measured());
+        for step in all.steps().iter().filter(|step| step.basis == Basis::Harmless) {
+            assert!(is_harmless(&step.text.to_string()), "{cause:?} needs is_change: {}", step.text);
         }
     }
 }

@@ -4,7 +4,7 @@
 use super::manuals;
 use super::row::{InstallationRow, Repairs};
 use crate::advice::change::{Change, harmless};
-use crate::advice::next_step::Means;
+use crate::advice::next_step::{Means, StepId};
 
 pub(super) const K3S: InstallationRow = InstallationRow {
     name: "k3s",
@@ -18,7 +18,7 @@ pub(super) const K3S: InstallationRow = InstallationRow {
             .by_shell("journalctl -u k3s")
     },
     stop: || Change::new("stop k3s").by_shell("systemctl stop k3s"),
-    start: || harmless!("start k3s").by_shell("systemctl start k3s").starting_unit(),
+    start: || harmless!("start k3s").by_shell("systemctl start k3s").with_id(StepId::StartUnit),
     check_kubelet: None,
     set_flag: "add {arguments} to etcd-arg in /etc/rancher/{kind}/config.yaml",
     rejoin: &[],
@@ -41,7 +41,7 @@ pub(super) const RKE2: InstallationRow = InstallationRow {
     repairs: Repairs::Manual(&manuals::RKE2),
     // `systemctl stop rke2-server` leaves etcd running.
     stop: || Change::new("stop RKE2 and all its pods").by_shell("rke2-killall.sh"),
-    start: || harmless!("start RKE2").by_shell("systemctl start rke2-server").starting_unit(),
+    start: || harmless!("start RKE2").by_shell("systemctl start rke2-server").with_id(StepId::StartUnit),
     read_log: || {
         harmless!("read /var/log/pods/kube-system_etcd-*, and the log of RKE2")
             .by_shell("journalctl -u rke2-server")
@@ -69,7 +69,7 @@ pub(super) const K0S: InstallationRow = InstallationRow {
         harmless!("read the last lines before each start").by_shell("journalctl -u k0scontroller")
     },
     stop: || Change::new("stop k0s").by_shell("systemctl stop k0scontroller"),
-    start: || harmless!("start k0s").by_shell("systemctl start k0scontroller").starting_unit(),
+    start: || harmless!("start k0s").by_shell("systemctl start k0scontroller").with_id(StepId::StartUnit),
     renew_certificates: || {
         Change::new("restart k0s, which renews the certificate").by_shell("systemctl restart k0scontroller")
     },

@@ -3,6 +3,7 @@
 use super::row::{InstallationRow, Repairs};
 use crate::advice::change::{Change, harmless};
 use crate::advice::guide::GuideLine::{Code, Text};
+use crate::advice::next_step::StepId;
 
 /// Names no command, because a command of another kind can do harm.
 pub(super) const UNKNOWN: InstallationRow = InstallationRow {
@@ -58,7 +59,7 @@ pub(super) const SYSTEMD: InstallationRow = InstallationRow {
             .then(Change::new("remove WatchdogSec, or raise TimeoutStartSec").only_if("if systemd stops it"))
     },
     stop: || Change::new("stop etcd").by_shell("systemctl stop {unit}"),
-    start: || harmless!("start etcd").by_shell("systemctl start {unit}").starting_unit(),
+    start: || harmless!("start etcd").by_shell("systemctl start {unit}").with_id(StepId::StartUnit),
     set_flag: "set {flags} in ExecStart, or {variables} in the EnvironmentFile (not both)",
     rejoin: &[
         Text(

@@ -2,10 +2,10 @@
 
 use super::layout::{MANIFEST_DIRECTORY, POD_LOG_DIRECTORY};
 use crate::advice::change::{Change, harmless};
-use crate::advice::next_step::NextStep;
-use crate::model::UntrustedText;
+use crate::advice::next_step::{NextStep, StepId};
 use crate::model::host::local_etcd::{SupervisorReport, UnitState};
 use crate::model::installation::{Installation, InstallationKind};
+use crate::model::{Part, Sentence, sentence};
 
 pub const SYSTEMCTL: [&str; 3] = ["/usr/local/bin/systemctl", "/usr/bin/systemctl", "/bin/systemctl"];
 pub const DEFAULT_UNIT: &str = "etcd";
@@ -89,10 +89,10 @@ impl SupervisorReport {
         matches!(self.state, UnitState::Active | UnitState::Activating)
     }
 
-    pub fn describe(&self) -> String {
-        let errors: Vec<_> = self.errors.iter().map(UntrustedText::printable).collect();
+    pub fn describe(&self) -> Sentence {
+        let errors = Sentence::join(self.errors.iter().cloned().map(Part::Quote), "; ");
         let label = if errors.is_empty() { "" } else { ". Its last errors: " };
-        format!("the unit {} is {}{label}{}", self.unit, self.state, errors.join("; "))
+        sentence!("the unit {} is {}{label}{errors}", &self.unit, self.state.to_string())
     }
 
     pub fn advice(&self) -> NextStep {
@@ -103,7 +103,7 @@ impl SupervisorReport {
         };
         // Its errors are the past, and a unit that runs can have errors that do not stop etcd.
         let restart = Change::new("restart the unit").by_shell(format!("systemctl restart {unit}"));
-        let restart = restart.only_if("if etcd still does not run").starting_unit();
+        let restart = restart.only_if("if etcd still does not run").with_id(StepId::StartUnit);
         match self.errors.first() {
             Some(error) if error.raw().ends_with("9/KILL") => {
                 harmless!("look for the OOM killer").by_shell("dmesg").then(restart)

@@ -80,10 +80,6 @@ fn print_report(settings: &Settings, args: &DiagnoseArgs, notes: &mut Vec<Senten
     if output_format(settings) == OutputFormat::Table {
         report.notes = std::mem::take(notes);
         report.notes.extend(os::take_warnings().into_iter().map(Sentence::from));
-        report.notes.retain(|note| {
-            let note = note.to_string();
-            report.not_read.iter().all(|entry| entry.reason != note)
-        });
         report.text(args.explain, StreamStyle::stdout().width).print()?;
     } else {
         print_json(&report.json())?;

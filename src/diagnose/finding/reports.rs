@@ -33,6 +33,10 @@ pub struct ResourceReport {
     pub culprit_observations: Vec<Sentence>,
     /// What the host shows without a culprit.
     pub other_observations: Vec<Sentence>,
+    /// The consumers in the observations.
+    pub consumers: Vec<ConsumerName>,
+    /// Which consumers etcdtop cannot see, if an observation says that.
+    pub blind_spot: Option<&'static str>,
     /// To stop the culprit, or to look for it.
     pub steps: NextStep,
     /// Whether the disk has much traffic that no consumer explains. It may be fast enough without that.
@@ -51,6 +55,8 @@ pub struct SettingsReport {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LoadReport {
     pub observations: Vec<Sentence>,
+    /// The clients in the observations.
+    pub clients: Vec<ClientName>,
     /// It follows the line. Empty if the load may be an effect.
     pub top: TopLoad,
     /// The step that shows the process of a top client of which only the address is known.

@@ -16,10 +16,18 @@ pub(super) fn describe_links(
     }
     let rows = evidence.peer_links.iter().map(|link| HostRow {
         is_explained: is_to_stopped_peer(evidence, link)
-            || findings.iter().any(|f| f.is_problem() && f.line().to_string().contains(&link.address)),
+            || findings.iter().any(|f| has_address(evidence, f, link)),
         ..describe_link(evidence, link)
     });
     rows.collect()
+}
+
+/// Returns whether the line of a problem has the address of the link.
+fn has_address(evidence: &ClusterEvidence, f: &Finding, link: &PeerLink) -> bool {
+    // The label of a member that was never started is its peer URL.
+    let mut named = f.statement.members().filter_map(|member| member.key.find(evidence));
+    let is_label = named.any(|m| m.state == MemberState::Unstarted && link.leads_to(&m.peer_urls));
+    f.is_problem() && f.life.is_lasting() && (is_label || f.peer_addresses.contains(&link.address))
 }
 
 fn is_to_stopped_peer(evidence: &ClusterEvidence, link: &PeerLink) -> bool {

@@ -5,6 +5,7 @@ use crate::diagnose::finding::Finding;
 use crate::diagnose::readings::Reading;
 use crate::diagnose::readings::resources::MemberResources;
 use crate::model::cluster::upgrade::minor_of;
+use crate::model::host::usage::ConsumerName;
 use crate::model::host::{DataDisk, HostTotals, HostValue, MemberHost, StorageFlags, cores, is_zero};
 use crate::model::log::entry::SlowRequests;
 use crate::model::units::percent;
@@ -22,12 +23,11 @@ pub(super) fn describe_resources(
     }
     let MemberResources { disk, cpu, memory, load, .. } =
         MemberResources::new(evidence, signals, findings, m);
-    // Of a note, only the line is shown.
-    let names = |f: &Finding, name: &str| {
-        if f.is_problem() { f.mentions(name) } else { f.full_line().to_string().contains(name) }
-    };
-    let is_named = |name: &str| name == "etcd" || findings.iter().any(|f| names(f, name));
     let host = evidence.known_host(m);
+    let is_named = |name: &ConsumerName| {
+        host.is_some_and(|host| *name == ConsumerName::Etcd(host.pid))
+            || findings.iter().any(|f| f.names_consumer(name))
+    };
     let totals = &evidence.host_totals;
     let mut rows = Vec::new();
     for (topic, resource, details) in [
@@ -35,13 +35,14 @@ pub(super) fn describe_resources(
         (Topic::Cpu, cpu, host.map(|host| describe_cpu(host, totals)).unwrap_or_default()),
         (Topic::Memory, memory, host.map(|host| describe_memory(host, totals)).unwrap_or_default()),
     ] {
-        let top = resource.top.filter(|_| !resource.top_consumer.as_deref().is_some_and(is_named));
+        let top = resource.top.filter(|_| !resource.top_name.as_ref().is_some_and(is_named));
         let row = HostRow::new(topic, with_top(resource.summary, top));
         rows.push(HostRow { details, mark: resource.severity, ..row });
     }
     if m.state.can_be_measured() {
         let mut values = load.values;
-        if values.top_client.take_if(|client| is_named(&client.name)).is_some() {
+        if values.top_client.take_if(|client| findings.iter().any(|f| f.names_client(&client.name))).is_some()
+        {
             values.sent_bytes_per_second = None;
         }
         // A slow write or a small read is usually an effect. A large read is often the cause.

@@ -49,7 +49,7 @@ pub(super) fn describe_last_errors(
 ) -> Vec<HostRow> {
     let mut rows = Vec::new();
     let Some(etcd) = evidence.local_etcd_of(m) else { return rows };
-    let is_quoted = |error: &str| findings.iter().any(|f| f.is_problem() && f.mentions(&printable(error)));
+    let is_quoted = |error| findings.iter().any(|f| f.quotes(error));
     let log = evidence.newest_log_of(m);
     let entries = log.map(last_errors).unwrap_or_default();
     for entry in &entries {
@@ -62,19 +62,17 @@ pub(super) fn describe_last_errors(
         if !counts.is_empty() {
             text += &format!(" ({counts})");
         }
-        let is_explained = is_quoted(entry.text.raw()) || is_judged(entry, m, findings);
+        let is_explained = is_quoted(&entry.text) || is_judged(entry, m, findings);
         rows.push(HostRow { is_explained, ..row(Topic::Log, m, &text) });
     }
     if m.state.is_responding() {
         return rows;
     }
-    let is_exit_quoted =
-        log.and_then(LogReport::final_error).is_some_and(|error| is_quoted(error.quote.raw()));
+    let is_exit_quoted = log.and_then(LogReport::final_error).is_some_and(|error| is_quoted(&error.quote));
     for error in etcd.supervisor().into_iter().flat_map(|unit| &unit.errors) {
         if entries.iter().all(|entry| !error.raw().contains(entry.text.raw())) {
             // The exit status says less than the error of etcd.
-            let is_explained =
-                is_quoted(error.raw()) || is_exit_quoted && error.raw().contains("code=exited");
+            let is_explained = is_quoted(error) || is_exit_quoted && error.raw().contains("code=exited");
             rows.push(HostRow { is_explained, ..row(Topic::Log, m, error.raw()) });
         }
     }

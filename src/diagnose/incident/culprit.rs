@@ -52,13 +52,15 @@ pub(super) fn search_consumers(input: &Evidence<'_>, finding: &Finding) -> Optio
         culprit: None,
         culprit_observations: Vec::new(),
         other_observations: Vec::new(),
+        consumers: Vec::new(),
+        blind_spot: None,
         steps: NextStep::default(),
         has_unexplained_traffic: false,
     };
     if let Some(m) = local {
         report.culprit = finding.culprit().cloned();
         if resource == Resource::Space {
-            report.other_observations = describe_space(view, m);
+            add_space(view, m, &mut report);
         } else {
             compare_consumers(view, finding, m, &mut report);
         }
@@ -151,14 +153,14 @@ fn compare_consumers(view: &ClusterEvidence, finding: &Finding, m: &MemberView, 
     }
     if !suspects.is_empty() {
         report.culprit_observations.extend(suspects.iter().map(|c| describe(usage, c, resource, m)));
+        report.consumers.extend(suspects.iter().map(|c| c.name.clone()));
         report.steps = steps::check_suspects(usage, resource, &suspects);
     } else if resource == Resource::Disk && usage.has_unexplained_disk_traffic() {
         report.has_unexplained_traffic = true;
-        let gap = describe_blind_spot(usage);
-        report.other_observations.push(sentence!("no program that etcdtop sees explains this traffic{gap}"));
+        add_with_blind_spot(usage, "no program that etcdtop sees explains this traffic", report);
         report.steps = steps::look_at_write_back();
     } else if report.culprit.is_none() && !usage.span.is_zero() {
-        report.other_observations.extend(describe_absence(view, usage, resource, m));
+        add_absence(view, usage, m, report);
         // A cause in the log has its own look.
         if resource == Resource::Disk && finding.kind != FindingKind::Log {
             report.steps = steps::watch_disk(view, m);
@@ -167,18 +169,19 @@ fn compare_consumers(view: &ClusterEvidence, finding: &Finding, m: &MemberView, 
 }
 
 /// The kernel does not say to which file system of a disk a program writes, so no writer is blamed.
-fn describe_space(view: &ClusterEvidence, m: &MemberView) -> Vec<Sentence> {
-    let mut lines = Vec::new();
+fn add_space(view: &ClusterEvidence, m: &MemberView, report: &mut ResourceReport) {
+    let lines = &mut report.other_observations;
     if let Some(disk) = view.shown_disk(m)
         && let Some(contents) = disk.describe_contents()
     {
         lines.push(format!("on the file system of {}: {contents}", disk.directory).into());
     }
     if let Some(usage) = view.usage_beside(m) {
-        let writers = usage.large_consumers(Resource::Space).into_iter().take(MAX_SUSPECTS);
-        lines.extend(writers.map(|writer| describe(usage, writer, Resource::Space, m)));
+        for writer in usage.large_consumers(Resource::Space).into_iter().take(MAX_SUSPECTS) {
+            lines.push(describe(usage, writer, Resource::Space, m));
+            report.consumers.push(writer.name.clone());
+        }
     }
-    lines
 }
 
 fn new_culprit(
@@ -229,32 +232,26 @@ fn describe_disk(view: &ClusterEvidence, usage: &HostUsage, m: &MemberView) -> O
     Some(sentence!("the disk of {} is {} busy now: it {traffic}", m, percent(usage.disk?.busy)))
 }
 
-fn describe_blind_spot(usage: &HostUsage) -> String {
-    usage.blind_spot.map(|reason| format!(" ({reason})")).unwrap_or_default()
+fn add_with_blind_spot(usage: &HostUsage, line: &str, report: &mut ResourceReport) {
+    let gap = usage.blind_spot.map(|reason| format!(" ({reason})")).unwrap_or_default();
+    report.other_observations.push(sentence!("{line}{gap}"));
+    report.blind_spot = usage.blind_spot;
 }
 
 /// A job can pause for longer than a command looks.
-fn describe_absence(
-    view: &ClusterEvidence,
-    usage: &HostUsage,
-    resource: Resource,
-    m: &MemberView,
-) -> Vec<Sentence> {
-    let mut lines = Vec::new();
+fn add_absence(view: &ClusterEvidence, usage: &HostUsage, m: &MemberView, report: &mut ResourceReport) {
+    let resource = report.resource;
     if usage.large_consumers(resource).is_empty() {
-        let time = age(usage.span);
-        let gap = describe_blind_spot(usage);
-        lines.push(sentence!("no other consumer of the {resource} stood out in the last {time}{gap}"));
+        let line = format!("no other consumer of the {resource} stood out in the last {}", age(usage.span));
+        add_with_blind_spot(usage, &line, report);
     }
     if resource == Resource::Disk
         && let Some(pid) = view.known_host(m).map(|host| host.pid)
         && let Some((writer, written)) = usage.heavy_earlier_writer(pid)
     {
-        let time = age(written.age);
-        lines.push(sentence!(
-            "{writer} has written {} (all disks) since its start {time} ago",
-            written.bytes.to_string()
-        ));
+        let (bytes, time) = (written.bytes, age(written.age));
+        let line = sentence!("{writer} has written {bytes} (all disks) since its start {time} ago");
+        report.other_observations.push(line);
+        report.consumers.push(writer.name.clone());
     }
-    lines
 }

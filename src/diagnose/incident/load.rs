@@ -32,6 +32,7 @@ pub(super) fn find_source(input: &Evidence<'_>, finding: &Finding) -> LoadReport
         && is_main_client(input, finding, client, order)
     {
         report.observations.push(describe_client(m, client));
+        report.clients.push(client.name.clone());
         top.client = Some(client.name.clone());
         if let ClientName::Address(address) = client.name {
             report.find_process = find_process(address, m);
@@ -39,6 +40,7 @@ pub(super) fn find_source(input: &Evidence<'_>, finding: &Finding) -> LoadReport
     }
     if let Some(requests) = top_slow_requests(input, finding, order) {
         report.observations.push(describe_slow_requests(&requests));
+        report.clients.extend(requests.clients.iter().copied().map(ClientName::Address));
         top.slow_requests = Some(requests.label());
     }
     let readings = input.signals.iter().filter(|r| finding.members.contains(&r.member));

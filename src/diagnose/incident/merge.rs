@@ -16,7 +16,7 @@
 use std::cmp::Reverse;
 
 use crate::diagnose::finding::life::LifeStage;
-use crate::diagnose::finding::{Finding, FindingKind, Layer, MemberKey};
+use crate::diagnose::finding::{Finding, FindingKind, Layer, MemberKey, Observation, OutageRole};
 use crate::model::metrics::NOW;
 use crate::model::units::time_between;
 use crate::model::{ClusterView, Sentence, sentence};
@@ -48,18 +48,23 @@ fn add_effect(cause: &mut Finding, effect: Finding) {
         cause.context.effect_evidence.extend(effect.all_evidence());
         cause.next = cause.next.clone().then(effect.next.without_actions());
     } else {
-        cause.context.effect_observations.extend(effect.all_observations());
+        cause.context.effect_observations.extend(effect.observations_with_members());
         cause.context.effect_evidence.extend(explained_lines(&effect));
     }
 }
 
 /// Returns the observations for an effect that the user must always see: its line, and its own observations.
-pub(super) fn observed_lines(cause: &Finding, effect: &Finding) -> Vec<Sentence> {
+pub(super) fn observed_lines(cause: &Finding, effect: &Finding) -> Vec<Observation> {
     let mut lines = Vec::new();
     if effect.statement != cause.statement {
-        lines.push(effect.line());
+        let is_missing = effect.role == Some(OutageRole::MissingMember) && effect.life.is_lasting();
+        let missing_member = match &effect.members[..] {
+            [member] if is_missing => Some(member.clone()),
+            _ => None,
+        };
+        lines.push(Observation { line: effect.line(), missing_member });
     }
-    lines.extend(effect.all_observations());
+    lines.extend(effect.observations_with_members());
     lines
 }
 

@@ -15,9 +15,9 @@ use itertools::Itertools;
 use super::merge::{explained_lines, observed_lines};
 use crate::advice::causes::CauseKind;
 use crate::advice::next_step::NextStep;
-use crate::diagnose::finding::{Finding, Layer, MemberKey, OutageRole};
+use crate::diagnose::finding::{Finding, Layer, MemberKey, Observation, OutageRole};
 use crate::model::log::Cause;
-use crate::model::{ClusterEvidence, MemberState, MemberView, Outage, Part, Sentence, Severity, sentence};
+use crate::model::{ClusterEvidence, MemberState, MemberView, Outage, Part, Severity, sentence};
 
 fn includes_outage(finding: &Finding) -> bool {
     finding.parts().iter().any(Finding::is_outage)
@@ -90,11 +90,11 @@ fn add_as_observation(outage: &mut Finding, part: &Finding) {
 
 /// Makes `part` an effect whose line is shown on request.
 fn add_as_evidence(outage: &mut Finding, part: &Finding) {
-    add_part(outage, part, part.all_observations());
+    add_part(outage, part, part.observations_with_members());
     outage.context.effect_evidence.extend(explained_lines(part));
 }
 
-fn add_part(outage: &mut Finding, part: &Finding, observations: Vec<Sentence>) {
+fn add_part(outage: &mut Finding, part: &Finding, observations: Vec<Observation>) {
     outage.add_part(part);
     let context = &mut outage.context;
     context.cluster_observations.extend(observations);
@@ -108,7 +108,7 @@ fn warn_against_restarts(evidence: &ClusterEvidence, cause: &mut Finding) {
         Part::members(evidence.responding().filter(|m| !cause.members.contains(&MemberKey::of(m))));
     if has_whole_repair(cause) && cause.next.copies().is_empty() && !survivors.is_empty() {
         let warning = sentence!("do not restart {}: a snapshot is possible only while it runs", &survivors);
-        cause.context.cluster_observations.push(warning);
+        cause.context.cluster_observations.push(warning.into());
     }
 }
 

@@ -18,7 +18,7 @@ use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::{Finding, Layer, MemberKey};
 use crate::diagnose::log::{JudgedLog, RecentGroup};
 use crate::model::log::{Tally, WarningGroup};
-use crate::model::{Sentence, sentence};
+use crate::model::{Part, Sentence, sentence};
 
 /// The limit applies to the signals, and to the log of each member.
 const MAX_LINES: usize = 3;
@@ -85,7 +85,7 @@ fn describe_logs(input: &Evidence<'_>, finding: &Finding) -> Vec<Sentence> {
         for text in groups.iter().map(|recent| describe_warning(recent.group)).unique().take(MAX_LINES) {
             let same = groups.iter().filter(|recent| describe_warning(recent.group) == text);
             let tally: Tally = same.map(RecentGroup::tally).sum();
-            lines.push(sentence!("log of {}: {text} ({tally})", log.named_member()));
+            lines.push(sentence!("log of {}: {} ({tally})", log.named_member(), Part::Quote(text.into())));
         }
     }
     lines

@@ -9,7 +9,7 @@ pub use self::load::{MemberLoad, member_load};
 use super::reading::{Aggregate, Reading};
 use crate::diagnose::finding::{Finding, Layer, MemberKey};
 use crate::diagnose::signals::names;
-use crate::model::host::usage::{Consumer, HostUsage, Resource};
+use crate::model::host::usage::{Consumer, ConsumerName, HostUsage, Resource};
 use crate::model::host::{DataDisk, MemberHost, cores};
 use crate::model::units::{percent, quantity};
 use crate::model::{ClusterEvidence, MemberView, Severity};
@@ -40,6 +40,8 @@ pub struct ResourceRow {
     pub top_consumer: Option<String>,
     /// Bytes per second, cores or bytes.
     pub top_value: Option<f64>,
+    #[serde(skip)]
+    pub top_name: Option<ConsumerName>,
 }
 
 /// The four rows of one member.
@@ -134,10 +136,9 @@ impl MemberSources<'_> {
         if resource == Resource::Disk
             && let Some(usage) = self.usage
         {
-            if usage.has_unexplained_disk_traffic() && usage.large_consumers(resource).is_empty() {
-                return ResourceRow { summary, severity, top: None, top_consumer: None, top_value: None };
-            }
-            top = usage.main_disk_user().or(top);
+            let is_unknown =
+                usage.has_unexplained_disk_traffic() && usage.large_consumers(resource).is_empty();
+            top = if is_unknown { None } else { usage.main_disk_user().or(top) };
         }
         ResourceRow {
             summary,
@@ -145,6 +146,7 @@ impl MemberSources<'_> {
             top: top.and_then(|consumer| self.describe_top(consumer, resource)),
             top_consumer: top.map(|consumer| consumer.label(self.host)),
             top_value: top.and_then(|consumer| consumer.amount(resource)),
+            top_name: top.map(|consumer| consumer.name.clone()),
         }
     }
 

@@ -21,7 +21,7 @@ use super::cluster_relation::{
 };
 use crate::advice::change::{Change, harmless};
 use crate::advice::copy_table::CopyRow;
-use crate::advice::next_step::{Means, NextStep};
+use crate::advice::next_step::{Means, NextStep, StepId};
 use crate::model::host::repair::{
     CopyKind, DataCopy, NearbyData, OwnData, PRIVATE_COPY, Peer, PeerState, RepairEvidence,
 };
@@ -33,18 +33,18 @@ use crate::model::{Revision, Sentence};
 
 /// Of each kind of file, the table shows this many without `--explain`.
 pub(super) const MAX_FILES: usize = 3;
-const SEEN_EARLIER: &str = "seen earlier";
 
 /// Rule 1: returns every known copy, and what could not be checked.
 pub fn list_copies(evidence: &RepairEvidence) -> Vec<CopyRow> {
-    let mut rows = own_rows(evidence);
-    rows.extend(nearby_rows(evidence));
-    rows.extend(file_rows(evidence));
-    rows.extend(peer_rows(evidence));
+    let mut rows = known_rows(evidence);
     if rows.iter().all(|row| row.revision < evidence.remembered_revision) {
-        rows.push(CopyRow::new(SEEN_EARLIER, evidence.remembered_revision, "no known copy has it"));
+        rows.push(CopyRow::new("seen earlier", evidence.remembered_revision, "no known copy has it"));
     }
     rows
+}
+
+fn known_rows(evidence: &RepairEvidence) -> Vec<CopyRow> {
+    [own_rows(evidence), nearby_rows(evidence), file_rows(evidence), peer_rows(evidence)].concat()
 }
 
 fn own_rows(evidence: &RepairEvidence) -> Vec<CopyRow> {
@@ -179,10 +179,13 @@ pub(super) fn labels<'a>(peers: impl IntoIterator<Item = &'a Peer>) -> Sentence 
 
 /// Returns the place with the highest revision above `kept`, as the start of a sentence.
 pub(super) fn describe_newer(evidence: &RepairEvidence, kept: Option<Revision>) -> Option<String> {
-    let newest =
-        list_copies(evidence).into_iter().filter(|row| row.revision > kept).max_by_key(|row| row.revision)?;
-    let subject = if newest.place == SEEN_EARLIER { "the cluster had".into() } else { newest.place + " has" };
-    Some(format!("{subject} revision {}", format_revision(newest.revision?)))
+    let newest = known_rows(evidence).into_iter().max_by_key(|row| row.revision)?;
+    let (subject, revision) = if newest.revision < evidence.remembered_revision {
+        ("the cluster had".into(), evidence.remembered_revision?)
+    } else {
+        (newest.place + " has", newest.revision?)
+    };
+    (Some(revision) > kept).then(|| format!("{subject} revision {}", format_revision(revision)))
 }
 
 /// Rule 2: returns the search for writes after the revision `kept`, on this host and in backups.
@@ -305,7 +308,8 @@ const fn may_run_uncompared(peer: &Peer) -> bool {
 
 /// Rule 3: puts the private copy before `next`, if it is needed and not there yet.
 pub fn copy_first(evidence: &RepairEvidence, repair: &Repair, next: NextStep) -> NextStep {
-    if !needs_private_copy(evidence, repair) {
+    let has_copy = next.steps().first().is_some_and(|step| step.id == Some(StepId::PrivateCopy));
+    if has_copy || !needs_private_copy(evidence, repair) {
         return next;
     }
     let setup = &evidence.own.setup;
@@ -314,10 +318,9 @@ pub fn copy_first(evidence: &RepairEvidence, repair: &Repair, next: NextStep) ->
         Some(directory) => ("", quoted_path(directory)),
         None => (" to another disk", "DIRECTORY".into()),
     };
-    let copy = harmless!(
-        "copy its data{place}: it was not compared with the cluster, and the leader can overwrite it"
-    )
-    .by_shell(format!("cp -aH {sources} \"$(mktemp -d {directory}/{PRIVATE_COPY}.XXXX)\""))
-    .then(harmless!("keep that copy until you know that no key is missing"));
-    if next.steps().starts_with(copy.steps()) { next } else { copy.then(next) }
+    harmless!("copy its data{place}: it was not compared with the cluster, and the leader can overwrite it")
+        .by_shell(format!("cp -aH {sources} \"$(mktemp -d {directory}/{PRIVATE_COPY}.XXXX)\""))
+        .with_id(StepId::PrivateCopy)
+        .then(harmless!("keep that copy until you know that no key is missing"))
+        .then(next)
 }

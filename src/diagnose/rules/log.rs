@@ -127,8 +127,9 @@ fn add_unfinished_script(log: &JudgedLog<'_>, found: &mut FindingCollector) {
         return;
     }
     let line = sentence!(
-        "the log of {} ends in its start script, before etcd runs. Its last line: {last_line}",
-        log.named_member()
+        "the log of {} ends in its start script, before etcd runs. Its last line: {}",
+        log.named_member(),
+        Part::Quote(last_line.clone())
     );
     let next = harmless!("keep its volume")
         .then(harmless!("check whether the container has exited, or the script still runs"))

@@ -9,7 +9,7 @@ use super::signal::Measure::{Events, Gauge, Latency, Level, Poll, Rate};
 use super::signal::{Limits, ONE, ROW, Scope, Signal, Subject, float};
 use super::thresholds::{COMMIT, FSYNC, RTT};
 use crate::advice::change::{Change, harmless};
-use crate::advice::next_step::NextStep;
+use crate::advice::next_step::{NextStep, StepId};
 use crate::advice::open_files::{find_client, raise_limit, repair_client};
 use crate::diagnose::finding::measurement::{Direction, Unit};
 use crate::diagnose::finding::{Layer, Pane};
@@ -23,8 +23,10 @@ use crate::model::units::time_between;
 use crate::model::{ClusterEvidence, MemberId, MemberView, MetricsSample};
 
 pub(super) const MIB: f64 = 1024.0 * 1024.0;
-pub(in crate::diagnose) fn slow_disk() -> NextStep {
-    Change::new("give etcd a dedicated SSD").only_if("if the disk stays slow without other load")
+fn slow_disk() -> NextStep {
+    Change::new("give etcd a dedicated SSD")
+        .only_if("if the disk stays slow without other load")
+        .with_id(StepId::FasterDisk)
 }
 
 fn busy_clients() -> NextStep {

@@ -3,8 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jiff::tz::TimeZone;
+
 use super::log::{group, log};
 use crate::advice::next_step::{Action, Basis, Means};
+use crate::diagnose::host_rows::{Topic, host_rows};
 use crate::diagnose::readings::resources::MemberResources;
 use crate::diagnose::{Diagnoser, Finding, FindingChange, Pane, Sources};
 use crate::model::host::usage::{BytesWritten, ConsumerName, DiskRates, HostUsage, Resource};
@@ -129,6 +132,22 @@ fn busy_program_is_only_a_suspect_while_etcd_gets_its_cpu() {
     let finding = worst(&evidence);
     assert_eq!((culprit(&finding), steps_about(&finding, POD)), (None, vec![Basis::Conditional]));
     finding.next.assert_short_steps();
+}
+
+#[test]
+fn memory_row_has_its_top_consumer_unless_a_finding_names_that_consumer() {
+    // The culprit of the disk is `loki-0`.
+    for (name, is_shown) in [("loki", true), ("loki-0", false)] {
+        let mut usage = with_writer(1);
+        let mut largest = usage.consumers[1].clone();
+        largest.name = ConsumerName::Pod { namespace: "logging".into(), name: name.into() };
+        (largest.memory, largest.disk) = (Bytes(64 << 30), None);
+        usage.consumers.push(largest);
+        let evidence = slow_disk(2, Some(usage));
+        let rows = host_rows(&evidence, &[], &[worst(&evidence)], &evidence.members[2], &TimeZone::UTC);
+        let memory = rows.iter().find(|row| row.topic == Topic::Memory).unwrap();
+        assert_eq!(memory.text.contains(name), is_shown, "{}", memory.text);
+    }
 }
 
 #[test]

@@ -74,7 +74,7 @@ fn each_result_of_the_retest_has_its_own_steps() {
     let past = found(gone());
     assert_eq!((bases(&past), past.next.commands()), (vec![Harmless], vec![START.to_owned()]));
     assert!(["3 min ago", "the fact"].iter().all(|part| past.line().contains(part)), "{past:#?}");
-    assert!(past.mentions("the quote"), "{past:#?}");
+    assert!(past.quotes(&"the quote".into()), "{past:#?}");
 }
 
 #[test]

@@ -140,7 +140,9 @@ fn diagnose_case(rule: RuleId) -> Vec<Finding> {
         RuleId::MemberNotServing => with_state(clean(), 1, MemberState::Hung, "why"),
         RuleId::MemberOutOfReach => with_state(clean(), 1, MemberState::OutOfReach, "why"),
         RuleId::MembersDisagree => with_conflict(Conflict::LeadersDiffer { term: Term(7) }),
-        RuleId::MetricsMissing => changed(|v| v.members[0].metrics_error = Some("status 404".into())),
+        RuleId::MetricsMissing => changed(|v| {
+            v.members[0].metrics_error = Some(crate::model::MetricsError::Other("status 404".into()));
+        }),
         RuleId::NoBackup => {
             return diagnose_sources(Sources { backup: LatestSnapshot::None, ..Sources::default() });
         }

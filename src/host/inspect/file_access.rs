@@ -295,7 +295,7 @@ fn first_denied(
     let stat = file.metadata().ok()?;
     Some(DeniedFile {
         user: account.name.into(),
-        path: quoted_path(file).into(),
+        path: file.clone(),
         owner: host.accounts().name_or_id(stat.uid()).into(),
         mode: stat.mode() & 0o777,
         repair: found.iter().map(|(_, steps)| steps.clone()).unique().concat(),

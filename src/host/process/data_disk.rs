@@ -12,13 +12,12 @@ use super::disks::{DiskCounters, busiest, disks_below};
 use super::procfs::{DB_FILE, HostProcess, MIN_LOAD_INTERVAL, ONE_READING, OpenFile};
 use super::sample::HostSample;
 use crate::host::files::{HostFiles, entries, free_space};
-use crate::model::host::{DataDisk, DiskDevice, HostValue, TIMED_OUT};
+use crate::model::host::{DataDisk, DiskDevice, DiskError, HostValue};
 use crate::model::text::shortened;
 use crate::model::{Bytes, UntrustedText};
 use crate::os::mounts::{self, read_mounts};
 
 const NO_DEVICE: &str = "no block device";
-const NO_SIZE: &str = "the file system reports no size";
 
 /// The paths at which etcdtop reaches the data of a member.
 pub(super) struct DataPaths {
@@ -76,14 +75,14 @@ impl DiskReader {
         sample: &HostSample,
         paths: DataPaths,
         process: Option<&HostProcess>,
-    ) -> HostValue<DataDisk> {
+    ) -> Result<DataDisk, DiskError> {
         let DataPaths { db, wal, directory } = paths;
         if !wal.iter().chain([&db]).all(|path| mounts::is_responding(path)) {
-            return Err(TIMED_OUT);
+            return Err(DiskError::TimedOut);
         }
-        let (Ok(space), Ok(file)) = (statvfs(&db), stat(&db)) else { return Err(NO_SIZE) };
+        let (Ok(space), Ok(file)) = (statvfs(&db), stat(&db)) else { return Err(DiskError::NoSize) };
         if space.f_blocks == 0 {
-            return Err(NO_SIZE);
+            return Err(DiskError::NoSize);
         }
         if self.file_system.is_none() {
             self.find_mount(file.st_dev, process);

@@ -13,7 +13,9 @@ use super::search::{MemberProcess, PROTECTED, find_api_server};
 use crate::host::settings::reader::parse_flags;
 use crate::host::settings::setup::EtcdSetup;
 use crate::model::host::settings::MemberSettings;
-use crate::model::host::{CpuWait, DataDisk, EtcdMemory, FileUse, HostValue, MemberHost, StorageFlags};
+use crate::model::host::{
+    CpuWait, DataDisk, DiskError, EtcdMemory, FileUse, HostValue, MemberHost, StorageFlags,
+};
 use crate::model::{Bytes, UntrustedText};
 
 /// While no API server is known, the search is repeated at this interval, because it reads all of `/proc`.
@@ -83,14 +85,14 @@ impl ValueReader {
         self.settings.as_ref().map(|(settings, _)| Arc::clone(settings))
     }
 
-    fn disk(&mut self, sample: &HostSample) -> HostValue<DataDisk> {
+    fn disk(&mut self, sample: &HostSample) -> Result<DataDisk, DiskError> {
         let paths = match &self.setup {
             Some(setup) => {
                 setup.path("data-dir").map(|data| DataPaths::from_directories(&data, setup.path("wal-dir")))
             }
             None => DataPaths::from_process(&self.process),
         };
-        self.disk.read(sample, paths.ok_or("etcd has no open database file")?, Some(&self.process))
+        self.disk.read(sample, paths.ok_or(DiskError::NoDatabase)?, Some(&self.process))
     }
 
     fn cpu_wait(&mut self, limits: &[(PathBuf, f64)], sample: &HostSample) -> HostValue<CpuWait> {

@@ -11,6 +11,7 @@ use super::repair::{PreviousDb, RepairEvidence};
 use super::settings::{SettingsReport, covers};
 use crate::model::installation::{Installation, LocalContainer};
 use crate::model::log::{Cause, LogReport};
+use crate::model::text::quoted_path;
 use crate::model::{Bytes, ClusterId, Endpoint, MemberId, RaftIndex, Revision, Term, UntrustedText};
 
 /// Settings, files and log of the etcd of this host, running or not.
@@ -205,7 +206,7 @@ impl fmt::Display for BlockingProcess {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DeniedFile {
     pub user: UntrustedText,
-    pub path: UntrustedText,
+    pub path: PathBuf,
     pub owner: UntrustedText,
     pub mode: u32,
     /// The commands or steps for all such files.
@@ -215,6 +216,7 @@ pub struct DeniedFile {
 impl fmt::Display for DeniedFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { user, path, owner, mode, .. } = self;
+        let path = quoted_path(path);
         write!(f, "its user {user} has no permission for {path} (owner {owner}, mode {mode:o})")
     }
 }

@@ -44,6 +44,9 @@ pub enum Part {
     Command(String),
     /// The punctuation before a detail. A narrow place can end the sentence before it.
     Detail(String),
+    /// A message of etcd or of its supervisor. It is stored as words.
+    #[serde(skip)]
+    Quote(UntrustedText),
     #[serde(untagged)]
     Words(String),
 }
@@ -68,6 +71,7 @@ impl Part {
             | Self::Key(text)
             | Self::Command(text)
             | Self::Detail(text) => text.into(),
+            Self::Quote(quote) => quote.printable(),
             Self::Flag(name) => format!("--{name}").into(),
             Self::Member(member) => member.label().into(),
             Self::Cluster(name) => format!(" of {name}").into(),
@@ -164,6 +168,10 @@ enum StoredSentence {
 
 impl From<Sentence> for StoredSentence {
     fn from(sentence: Sentence) -> Self {
+        let sentence = sentence.map_parts(|part| match part {
+            Part::Quote(quote) => Part::Words(quote.to_string()),
+            part => part,
+        });
         match sentence.parts() {
             [] | [Part::Words(_)] => Self::Words(sentence.to_string()),
             _ => Self::Parts(sentence.parts),
@@ -512,6 +520,12 @@ mod tests {
             let read: Sentence = serde_json::from_str(&file.replace("TEXT", r"\u001b[2J")).unwrap();
             assert!(read.ends_with(r"\x1b[2J"), "{file}");
         }
+    }
+
+    #[test]
+    fn quote_is_stored_as_words() {
+        let line = sentence!("it says: {}", Part::Quote("a\n".into()));
+        assert_eq!(serde_json::to_value(&line).unwrap(), line.to_string());
     }
 
     #[test]

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use tokio::sync::{mpsc, watch};
 
 use crate::etcd::EtcdError;
-use crate::model::member::{ONLY_GRPC, PeerCertificate};
+use crate::model::member::{MetricsError, PeerCertificate};
 use crate::model::{ListedMember, MemberId, MemberStatus, MetricsSample};
 
 /// Typed endpoints come first, in their order.
@@ -107,7 +107,7 @@ pub(crate) enum Reachability {
 pub(crate) enum ScrapeError {
     #[error("--metrics-url cannot be used with this endpoint")]
     UnusableUrl,
-    #[error("{ONLY_GRPC}")]
+    #[error("{}", MetricsError::OnlyGrpc)]
     OnlyGrpc,
     #[error("the HTTP connection broke ({reason})")]
     ConnectionLost { reason: String },

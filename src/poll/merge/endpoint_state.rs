@@ -19,8 +19,8 @@ use crate::model::member::{ClockOffset, HUNG_AFTER, SLOW_AFTER};
 use crate::model::metrics::Histogram;
 use crate::model::units::{self, age};
 use crate::model::{
-    ClusterId, Endpoint, ListedMember, MemberId, MemberState, MemberStatus, MemberView, MetricsSample,
-    RaftIndex, UntrustedText,
+    ClusterId, Endpoint, ListedMember, MemberId, MemberState, MemberStatus, MemberView, MetricsError,
+    MetricsSample, RaftIndex, UntrustedText,
 };
 use crate::poll::endpoint::report::{EndpointReport, ReportBody, ScrapeError};
 
@@ -221,7 +221,10 @@ impl EndpointState {
     }
 
     fn set_scrape_error(&mut self, error: &ScrapeError) {
-        self.row.metrics_error = Some(error.to_string().into());
+        self.row.metrics_error = Some(match error {
+            ScrapeError::OnlyGrpc => MetricsError::OnlyGrpc,
+            other => MetricsError::Other(other.to_string().into()),
+        });
         self.traffic = None;
     }
 

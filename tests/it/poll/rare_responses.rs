@@ -68,8 +68,7 @@ async fn missing_member_list_does_not_hide_the_member() {
 async fn member_without_metrics_is_not_said_to_exit_and_an_empty_tunnel_is_named() {
     let fake = FakeEtcd::start(FakeReplies::single_member()).await;
     let view = watch(&fake).wait_until("a scrape", |v| v.members[0].metrics_error.is_some()).await;
-    let reason = view.members[0].metrics_error.as_ref().unwrap().raw();
-    assert_eq!(reason, "its client port serves only gRPC");
+    assert_eq!(view.members[0].metrics_error, Some(etcdtop::model::MetricsError::OnlyGrpc));
 
     let tunnel = FaultProxy::without_target().await;
     let output = run_blocking(&["diagnose", "--for=0s", "--endpoints", &tunnel.address]).await;

@@ -8,7 +8,7 @@ use jiff::tz::TimeZone;
 use super::report::DiagnosisReport;
 use crate::cli::output::{TextReport, Tone};
 use crate::diagnose::host_rows::{HostRow, Topic, host_rows};
-use crate::diagnose::{EXITED_WITH_ERROR, Finding, NotRead, RecentEvent};
+use crate::diagnose::{Finding, RecentEvent};
 use crate::model::installation::InstallationKind;
 use crate::model::units::time_between;
 use crate::model::{ClusterEvidence, MemberState, MemberView, VerdictKind};
@@ -103,8 +103,8 @@ fn describe_host(report: &DiagnosisReport<'_>, m: &MemberView, main: Option<&Mem
     if Some(m) != main {
         return text;
     }
-    let is_new = |reason: &&str| !report.findings.iter().any(|f| f.is_problem() && f.mentions(reason));
-    if let Some(reason) = report.resources_of(m).blind_spot.filter(is_new) {
+    let is_named = view.usage_beside(m).is_some() && report.findings.iter().any(Finding::names_blind_spot);
+    if !is_named && let Some(reason) = report.resources_of(m).blind_spot {
         return format!("{text}; {reason}");
     }
     if view.members.iter().any(|other| !view.is_local(other)) {
@@ -152,18 +152,8 @@ pub(super) fn add_events(
         };
         let zone = if index == 0 { " (UTC)" } else { "" };
         let time = event.at.strftime("%T").to_string();
-        let text = without_known_error(&event.text, report.findings.first());
+        let text = event.text_beside(report.findings.first());
         out.row(Tone::Quiet, &time, format!("{members}{text}{repeats}{zone}"));
-    }
-}
-
-/// Leaves out the error of an exit if the worst finding quotes it.
-fn without_known_error<'a>(text: &'a str, worst: Option<&Finding>) -> &'a str {
-    match text.split_once(": ") {
-        Some((EXITED_WITH_ERROR, error)) if worst.is_some_and(|f| f.is_problem() && f.mentions(error)) => {
-            EXITED_WITH_ERROR
-        }
-        _ => text,
     }
 }
 
@@ -186,7 +176,7 @@ fn group_events(events: &[RecentEvent]) -> Vec<Vec<&RecentEvent>> {
 /// Names what the verdict lacks. Only `explain` lists what a member that is down or on another host implies.
 pub(super) fn add_gaps(out: &mut TextReport, report: &DiagnosisReport<'_>, explain: bool) {
     let view = &report.view;
-    let entries = report.not_read.iter().filter(|entry| explain || is_unexpected(view, entry)).collect_vec();
+    let entries = report.not_read.iter().filter(|entry| explain || !entry.is_expected).collect_vec();
     for entry in entries.iter().unique_by(|entry| (&entry.members, &entry.reason)) {
         let same =
             entries.iter().filter(|other| other.members == entry.members && other.reason == entry.reason);
@@ -214,11 +204,6 @@ pub(super) fn add_gaps(out: &mut TextReport, report: &DiagnosisReport<'_>, expla
     }
 }
 
-fn is_unexpected(view: &ClusterEvidence, entry: &NotRead) -> bool {
-    let mut members = view.responding().filter(|m| entry.members.contains(&m.label()));
-    entry.members.is_empty() || members.any(|m| entry.source == "metrics" || view.of(m).host.is_some())
-}
-
 /// Returns `None` if a log was read. The findings about members that are down name their logs already.
 fn member_to_ask_for_log(view: &ClusterEvidence) -> Option<&MemberView> {
     if view.members.iter().any(|m| view.log_of(m).is_some()) {
@@ -226,22 +211,4 @@ fn member_to_ask_for_log(view: &ClusterEvidence) -> Option<&MemberView> {
     }
     view.responding()
         .min_by_key(|m| (view.of(m).log.is_none(), view.of(m).host.is_none(), m.id != view.leader))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::advice::next_step::NextStep;
-    use crate::diagnose::RuleId;
-    use crate::model::Severity;
-
-    #[test]
-    fn exit_has_its_error_unless_the_worst_finding_quotes_it() {
-        let mut f =
-            Finding::new(RuleId::LocalMemberDown, None, Severity::Critical, "", NextStep::default(), "");
-        let exit = format!("{EXITED_WITH_ERROR}: open /a: denied");
-        assert_eq!(without_known_error(&exit, Some(&f)), exit);
-        f.add_observation("its log says: open /a: denied");
-        assert_eq!(without_known_error(&exit, Some(&f)), EXITED_WITH_ERROR);
-    }
 }

@@ -94,7 +94,7 @@ pub(super) fn run(global: &GlobalArgs, args: &DiagnoseArgs) -> Result<Exit> {
         evidence.extend(describe_earlier(log, &found).into_iter().map(FileFact::Earlier));
         evidence.extend(log.last_entries(|_| true).into_iter().map(|error| FileFact::Error {
             text: describe_error(log, error),
-            is_quoted: found.iter().any(|f| f.is_problem() && f.mentions(&error.text.printable())),
+            is_quoted: found.iter().any(|f| f.quotes(&error.text)),
         }));
         findings.extend(found);
     }

@@ -10,7 +10,7 @@ use crate::advice::copy_table::{CopyRow, format_copies};
 use crate::cli::output::{TextReport, Tone};
 use crate::dashboard::state::Keymap;
 use crate::diagnose::readings::Reading;
-use crate::diagnose::{Finding, FindingKind};
+use crate::diagnose::{Finding, FindingKind, Observation};
 use crate::model::metrics::RECENT;
 use crate::model::units::{age, time_between};
 use crate::model::{ClusterEvidence, MemberState, MemberView, Part, Sentence, Severity, sentence};
@@ -113,22 +113,16 @@ pub(super) fn short_line(f: &Finding) -> Sentence {
 
 /// Returns the observations. Members that only refuse connections share one, without the details of each probe.
 pub(super) fn short_observations(evidence: &ClusterEvidence, f: &Finding) -> Vec<Sentence> {
-    let describe = |members: &[&MemberView]| {
-        let predicate = MemberState::Refused.predicate(members.len());
-        sentence!("{} {predicate}", Part::members(members.iter().copied()))
-    };
-    let find_member = |line: &Sentence| {
-        let start = line.shorten(0).to_string();
-        evidence.members.iter().find(|m| {
-            let refusal = describe(&[*m]).to_string();
-            refusal == start
-        })
-    };
-    let mut lines = f.all_observations();
-    let members = lines.iter().filter_map(find_member).collect_vec();
+    let mut all = f.observations_with_members();
+    let members = all.iter().filter_map(|line| refusing_member(evidence, line)).collect_vec();
     if members.len() > 1 {
-        lines.retain(|line| find_member(line).is_none());
-        lines.insert(0, describe(&members));
+        all.retain(|line| refusing_member(evidence, line).is_none());
+        let predicate = MemberState::Refused.predicate(members.len());
+        all.insert(0, sentence!("{} {predicate}", Part::members(members)).into());
     }
-    lines
+    all.into_iter().map(|observation| observation.line).collect()
+}
+
+fn refusing_member<'a>(evidence: &'a ClusterEvidence, observation: &Observation) -> Option<&'a MemberView> {
+    observation.missing_member.as_ref()?.find(evidence).filter(|m| m.state == MemberState::Refused)
 }

@@ -3,7 +3,6 @@
 use serde::Serialize;
 
 use crate::diagnose::readings::resources::MemberResources;
-use crate::model::host::HostValue;
 use crate::model::{Bytes, ClusterEvidence, MemberId, MemberView, UntrustedText};
 
 #[derive(Serialize)]
@@ -88,7 +87,7 @@ impl<'a> ProcessJson<'a> {
     }
 
     /// Notes the reason if the value is unknown.
-    fn known<T>(&mut self, name: &str, value: &'a HostValue<T>) -> Option<&'a T> {
+    fn known<T>(&mut self, name: &str, value: &'a Result<T, impl std::fmt::Display>) -> Option<&'a T> {
         value.as_ref().inspect_err(|reason| self.unknown.push(format!("{name}: {reason}"))).ok()
     }
 }

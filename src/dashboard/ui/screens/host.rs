@@ -123,9 +123,9 @@ fn draw_space(state: &State, area: Rect, surface: &mut Surface, m: &MemberView) 
         let free = state.shown.view.local_etcd_of(m).and_then(|etcd| etcd.storage.disk_free);
         let inner = surface.pane(area, title("Space", value(free.map(|free| format!("{free} free")))), "");
         let reason = match state.shown.view.of(m).host.as_deref() {
-            Some(Ok(host)) => host.disk.as_ref().err().copied().unwrap_or_default(),
-            Some(Err(reason)) => reason,
-            None => "its data directory was not read",
+            Some(Ok(host)) => host.disk.as_ref().err().map(ToString::to_string).unwrap_or_default(),
+            Some(Err(reason)) => (*reason).into(),
+            None => "its data directory was not read".into(),
         };
         return surface.lines(inner, wrap(muted(format!("contents unknown: {reason}")), inner.width));
     };

@@ -18,7 +18,7 @@ use crate::dashboard::ui::text::lines::{
 use crate::dashboard::ui::text::names::{by_label, names_width, render, render_stored};
 use crate::dashboard::ui::widgets::grid::stack;
 use crate::dashboard::ui::widgets::table::{Column, Priority, TablePane};
-use crate::diagnose::list_not_read;
+use crate::diagnose::{UnreadSource, list_not_read};
 use crate::model::log::entry::LogEntry;
 use crate::model::sentence;
 use crate::ops::journal::StepOutcome;
@@ -85,7 +85,8 @@ fn describe_unread_logs(state: &State) -> Vec<String> {
     if state.mode.is_replay() {
         return vec!["etcd's log is not recorded".into()];
     }
-    let unread = list_not_read(state.view_with_logs()).into_iter().filter(|unread| unread.source == "log");
+    let unread =
+        list_not_read(state.view_with_logs()).into_iter().filter(|unread| unread.source == UnreadSource::Log);
     unread.map(|unread| format!("no log of {}: {}", unread.members.join(", "), unread.reason)).collect()
 }
 

@@ -1,14 +1,14 @@
 //! The requests that a member serves now, with the top key range and the top client.
 
 use itertools::Itertools;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use crate::diagnose::finding::MemberKey;
 use crate::diagnose::finding::measurement::Unit;
 use crate::diagnose::readings::calls::StreamedReads;
 use crate::diagnose::readings::reading::Reading;
 use crate::diagnose::signals::names;
-use crate::model::host::clients::ClientOrder;
+use crate::model::host::clients::{ClientName, ClientOrder};
 use crate::model::log::entry::SlowRequests;
 use crate::model::metrics::GrpcMethod;
 use crate::model::units::thousands;
@@ -54,9 +54,14 @@ pub struct TopRequest {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct TopClient {
     /// A process of this host, or an address.
-    pub name: String,
+    #[serde(serialize_with = "as_text")]
+    pub name: ClientName,
     pub read_bytes_per_second: Bytes,
     pub written_bytes_per_second: Bytes,
+}
+
+fn as_text<S: Serializer>(name: &ClientName, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(name)
 }
 
 /// The top request needs the log of the member, and the top client needs its host.
@@ -110,7 +115,7 @@ fn find_top_client(evidence: &ClusterEvidence, m: &MemberView) -> Option<TopClie
     let mut clients = evidence.known_clients(m).iter();
     let top = clients.find(|client| !client.is_monitoring() && client.value(ClientOrder::Traffic) > 0)?;
     Some(TopClient {
-        name: top.name.to_string(),
+        name: top.name.clone(),
         read_bytes_per_second: top.reads?,
         written_bytes_per_second: top.writes?,
     })

@@ -94,7 +94,7 @@ fn member_down(input: &Evidence<'_>, found: &mut FindingCollector) {
     let line = sentence!("{} {}", local_member(view, etcd), cause.text);
     let f = found.add(Severity::Critical, row.and_then(|m| m.id), line, next);
     f.members = view.members.iter().filter(|m| is_row_of(view, etcd, m)).map(MemberKey::of).collect();
-    f.observations.extend(cause.observation.map(Sentence::from));
+    f.observations.extend(cause.observation);
     f.observations.extend(etcd.error_context.iter().map(Sentence::from));
     f.settings = cause.settings;
     match row {
@@ -271,7 +271,7 @@ fn has_no_other_members(view: &ClusterEvidence) -> bool {
 fn add_log_evidence(f: &mut Finding, etcd: &LocalEtcd, log: &LogReport) {
     f.add_evidence(format!("log: {}", log.source));
     if let Some(error) = &log.exit_error {
-        if !f.mentions(&error.quote.to_string()) {
+        if !f.quotes(&error.quote) {
             f.add_evidence(format!("last error: {}", error.quote));
         }
         f.settings.extend(settings_in_error(etcd, error));

@@ -35,7 +35,7 @@ use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::host::pods::PodReport;
 use crate::model::log::{Cause, LogEvent, LogReport};
 use crate::model::units::{age, time_between};
-use crate::model::{ClusterView, MemberState, Severity, sentence};
+use crate::model::{ClusterView, MemberState, Part, Severity, sentence};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::RestartLoop,
@@ -404,7 +404,8 @@ pub fn add_last_errors(log: &JudgedLog<'_>, finding: &mut Finding) {
             && entry.first_at <= exit_at
             && time_between(entry.last_at, exit_at) <= MAX_ERROR_AGE
     });
-    let lines = errors.iter().map(|entry| sentence!("before its last exit: {}", &entry.text));
+    let lines =
+        errors.iter().map(|entry| sentence!("before its last exit: {}", Part::Quote(entry.text.clone())));
     // The last errors of a local member that is down have a table of their own.
     if !log.member.is_some_and(|m| log.input.view.is_local(m) && !m.state.is_healthy()) {
         finding.observations.extend(lines);

@@ -29,7 +29,7 @@ pub fn is_about_denied_file(error: &LogError, file: &DeniedFile) -> bool {
     match error.known {
         Some(Cause::NoPermission | Cause::FileError) => true,
         // etcd 3.4 leaves the error of the system out of some messages, so the path has to match.
-        None | Some(Cause::SuspectData) => error.quote.raw().contains(file.path.raw().trim_matches('\'')),
+        None | Some(Cause::SuspectData) => error.quote.raw().contains(&*file.path.to_string_lossy()),
         Some(_) => false,
     }
 }

@@ -268,7 +268,7 @@ fn report_unmatched_endpoint(view: &ClusterEvidence, m: &MemberView, found: &mut
         _ => (m.state_with_detail(), None, advise_on_unmatched_endpoint(view, m)),
     };
     let finding = found.add(Severity::Warning, None, sentence!("{} belongs to no member, {state}", m), next);
-    finding.observations.extend(observation.map(Into::into));
+    finding.observations.extend(observation);
     finding.past_statement = sentence!("{} belonged to no member", m);
     finding.key.subject = Some(m.full_label());
     finding.members = vec![MemberKey::of(m)];

@@ -26,6 +26,8 @@ pub struct LinkFault<'a> {
     pub next: NextStep,
     /// The members whose state it explains.
     pub waiting: Vec<&'a MemberView>,
+    /// The links in the line.
+    pub links: Vec<&'a PeerLink>,
 }
 
 /// The member of this host, while it runs.
@@ -76,7 +78,8 @@ impl<'a> LinkedMember<'a> {
         let route =
             with_route_test(harmless!("check the address and its route"), links.first()?.urls.first());
         let next = route.then(open_port_advice(&ports));
-        Some(LinkFault { line: sentence!("{}{}", local_member(self.view, self.etcd), text), next, waiting })
+        let line = sentence!("{}{}", local_member(self.view, self.etcd), text);
+        Some(LinkFault { line, next, waiting, links })
     }
 
     /// The link to a host that has just died loses packets too, so the peer must show that it runs.
@@ -84,11 +87,12 @@ impl<'a> LinkedMember<'a> {
         let links =
             self.links_where(|link| link.loses_packets() && (self.is_running(link) || self.is_new(link)));
         let waiting = self.waiting_at(&links)?;
-        let link = links.first()?;
+        let first = links.first()?;
         let text = format!(" is connected to {}, but packets are lost", self.describe(&links));
-        let next = mtu_advice(link.traffic?.mtu, link.urls.first()?)
+        let next = mtu_advice(first.traffic?.mtu, first.urls.first()?)
             .then(harmless!("check the firewalls and the network between these hosts"));
-        Some(LinkFault { line: sentence!("{}{}", local_member(self.view, self.etcd), text), next, waiting })
+        let line = sentence!("{}{}", local_member(self.view, self.etcd), text);
+        Some(LinkFault { line, next, waiting, links })
     }
 
     fn blocked_way_in(&self) -> Option<LinkFault<'a>> {
@@ -116,7 +120,8 @@ impl<'a> LinkedMember<'a> {
         {
             return None;
         }
-        Some(LinkFault { line: sentence!("{}{}", local_member(self.view, etcd), text), next, waiting })
+        let line = sentence!("{}{}", local_member(self.view, etcd), text);
+        Some(LinkFault { line, next, waiting, links: Vec::new() })
     }
 
     fn lacks_address_of(&self, url: &Endpoint) -> bool {

@@ -173,6 +173,9 @@ fn closed_ports(input: &Evidence<'_>, found: &mut FindingCollector) {
         let group = closed.iter().copied().filter(|m| m.probe.state == state).collect_vec();
         let (line, next) = describe_failure(view, state, &group);
         let f = add(found, view, &closed, line, next);
+        if !matches!(state, PortState::UnknownName | PortState::Loopback) {
+            f.peer_addresses = group.iter().map(|m| m.probe.url.host_and_port()).collect();
+        }
         // A dead route gives timeouts and errors in turn, and its finding must stay the same one.
         if group.len() < closed.len() {
             f.key.subject = Some(state.to_string());
@@ -244,6 +247,7 @@ fn broken_links(evidence: &ClusterEvidence, found: &mut FindingCollector) {
     let severity = if has_failed { Severity::Critical } else { Severity::Warning };
     let f = found.add(severity, None, fault.line, fault.next);
     f.members = fault.waiting.into_iter().map(MemberKey::of).collect();
+    f.peer_addresses = fault.links.iter().map(|link| link.address.clone()).collect();
 }
 
 /// Returns the line and the next step for probes that have failed in the same way.

@@ -25,6 +25,8 @@ use crate::model::{ClusterEvidence, UntrustedText};
 pub struct MissingVoters {
     /// Each voter with its state, such as `m2 does not respond`.
     pub states: String,
+    /// The addresses in `states`: a voter that was never started has no name.
+    pub addresses: Vec<String>,
     /// The repair that loses nothing.
     pub next: NextStep,
     /// The peer URLs of the voters that were never started, if the quorum needs one of them.
@@ -40,6 +42,9 @@ pub fn find(view: &ClusterEvidence) -> Option<MissingVoters> {
     let voters = evidence.peers.iter().filter(|peer| peer.is_listed && !peer.record.is_learner);
     let missing = voters.filter(|peer| peer.running().is_none() || is_unstarted(peer)).collect_vec();
     let states = missing.iter().map(|peer| describe(peer)).join("; ");
+    let nameless = missing.iter().filter(|peer| is_unstarted(peer));
+    let urls = nameless.flat_map(|peer| parse_urls(&peer.record.peer_urls));
+    let addresses = urls.map(|url| url.host_and_port()).collect();
     let choice = choose_repair(&evidence);
     match choice.repair {
         Repair::StartOthers { .. } => {
@@ -48,13 +53,13 @@ pub fn find(view: &ClusterEvidence) -> Option<MissingVoters> {
                 let urls = parse_urls(&peer.record.peer_urls);
                 next = with_no_reply_tests(harmless!("check hosts and network"), urls.first()).then(next);
             }
-            Some(MissingVoters { states, next, unstarted_urls: None })
+            Some(MissingVoters { states, addresses, next, unstarted_urls: None })
         }
         Repair::NewCluster(_) => {
             let unstarted = missing.into_iter().filter(|peer| is_unstarted(peer)).collect_vec();
             let next = advise_first_start(&evidence, unstarted.first()?);
             let urls = unstarted.iter().map(|peer| peer.label()).join(", ");
-            Some(MissingVoters { states, next, unstarted_urls: Some(urls) })
+            Some(MissingVoters { states, addresses, next, unstarted_urls: Some(urls) })
         }
         _ => None,
     }

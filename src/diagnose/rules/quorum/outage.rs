@@ -123,7 +123,7 @@ fn unreachable(input: &Evidence<'_>, found: &mut FindingCollector) {
         if let Some(cause) = pod::find_cause(view, m) {
             let line = sentence!("unreachable: {}; {}: {}", Outage::Unreachable.to_string(), m, cause.text);
             let finding = found.add(Severity::Critical, None, line, cause.next);
-            finding.observations.extend(cause.observation.map(Into::into));
+            finding.observations.extend(cause.observation);
             return;
         }
     }
@@ -173,6 +173,7 @@ fn report_waiting_member(
     let line = sentence!("{} waits for a quorum: {}", &member, missing.states);
     let finding = found.add(Severity::Critical, None, line, missing.next);
     finding.past_statement = sentence!("{} waited for a quorum", member);
+    finding.peer_addresses = missing.addresses;
     finding.members = unhealthy(view);
     finding.cause = Some(Cause::PeerUnreachable);
 }

@@ -15,13 +15,13 @@
 use crate::advice::causes::{member_list_advice, more_memory_advice};
 use crate::advice::change::{Change, harmless};
 use crate::advice::installation::Procedure;
-use crate::advice::next_step::NextStep;
+use crate::advice::next_step::{NextStep, StepId};
 use crate::diagnose::repair::advise_on_uncompared_member;
 use crate::diagnose::rules::data::split;
 use crate::model::host::pods::{PodReport, PodState};
 use crate::model::log::{Cause, LogError};
 use crate::model::text::shell_quoted;
-use crate::model::{ClusterEvidence, MemberState, MemberView};
+use crate::model::{ClusterEvidence, MemberState, MemberView, Sentence};
 
 const DESCRIBE_POD: &str = "{kubectl} describe pod {pod}";
 
@@ -30,7 +30,7 @@ pub struct PodCause {
     /// A clause such as `its pod is not running: it is terminating`.
     pub text: String,
     /// The logged error, if the text has only its meaning.
-    pub observation: Option<String>,
+    pub observation: Option<Sentence>,
     pub next: NextStep,
 }
 
@@ -116,7 +116,8 @@ fn exit_cause(evidence: &ClusterEvidence, m: &MemberView, report: &PodReport) ->
             return Some(cause_from_log(evidence, m, report, "cannot join", error));
         }
     }
-    let mut next = harmless!("read its log").by_shell(log_command(evidence, m, report)).about_log();
+    let mut next =
+        harmless!("read its log").by_shell(log_command(evidence, m, report)).with_id(StepId::ReadLog);
     if report.is_log_forbidden {
         next = harmless!("ask for the RBAC permission to get pods/log").then(next);
     }
@@ -150,7 +151,7 @@ fn cause_from_log(
         error.look(&evidence.installation_of(m)).then(advise_on_known_cause(evidence, m, cause))
     } else {
         let command = log_command(evidence, m, report);
-        harmless!("read its log: etcdtop does not know this error").by_shell(command).about_log()
+        harmless!("read its log: etcdtop does not know this error").by_shell(command).with_id(StepId::ReadLog)
     };
     PodCause { text, observation: error.known.map(|_| error.observation()), next }
 }

@@ -107,7 +107,7 @@ fn report_member(input: &Evidence<'_>, m: &MemberView, found: &mut FindingCollec
     line.push(describe_leadership(view, m));
 
     let finding = found.add(severity_of(view, m), m.id, line, next);
-    finding.observations.extend(observation.map(Sentence::from));
+    finding.observations.extend(observation);
     finding.past_statement = sentence!("{} {}", m, past_state(m.state));
     if m.id.is_none() {
         finding.key.subject = Some(stable_name(m));

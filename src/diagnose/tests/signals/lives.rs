@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use itertools::Itertools;
+use jiff::tz::TimeZone;
 
 use super::{DAY, fsyncs, m2, observed, values};
 use crate::advice::next_step::Action;
+use crate::diagnose::host_rows::{Topic, host_rows};
 use crate::diagnose::tests::describe;
 use crate::diagnose::tests::history::{always, at, ms};
 use crate::diagnose::{Diagnoser, Diagnosis, Finding, LifeStage, RuleId, Sources};
@@ -168,6 +170,35 @@ fn ended_load_keeps_the_client_of_its_own_time() {
     assert_eq!(all[&190].findings, []);
     assert_eq!(values_of(&all[&300].ended), ["client_reads m2 64 MiB/s"]);
     assert!(all[&300].ended[0].full_line().ends_with("10.0.0.9"));
+}
+
+#[test]
+fn load_row_has_its_top_client_unless_a_finding_names_that_client() {
+    let mut last = None;
+    let all = follow(160, |second, view| {
+        m2(view).client_sent = Some((second.max(100) - 100) << 26);
+        for (index, host) in [(0, 1), (1, 12)] {
+            let client = ClientLoad {
+                name: ClientName::Address([10, 0, 0, host].into()),
+                member: view.members[index].label(),
+                connections: 1,
+                reads: Some(Bytes(64 << 20)),
+                writes: Some(Bytes(0)),
+                total: Bytes(0),
+                unsent: Bytes(0),
+            };
+            view.of_mut(index).clients = Some(Arc::new(Ok(vec![client])));
+        }
+        last = Some(view.clone());
+    });
+    let (view, Diagnosis { signals, findings, .. }) = (last.unwrap(), &all[&160]);
+    assert!(findings[0].full_line().ends_with("10.0.0.12"));
+    let clients = [0, 1].map(|index| {
+        let rows = host_rows(&view, signals, findings, &view.members[index], &TimeZone::UTC);
+        let load = rows.into_iter().find(|row| row.topic == Topic::Load).unwrap();
+        load.text.split(' ').find(|word| word.starts_with("10.")).map(str::to_owned)
+    });
+    assert_eq!(clients, [Some("10.0.0.1".into()), None]);
 }
 
 #[test]

@@ -15,7 +15,7 @@ use std::time::Duration;
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::signals::thresholds::{QUOTA_WARNING, to_share};
-use crate::model::host::TIMED_OUT;
+use crate::model::host::DiskError;
 use crate::model::units::percent;
 use crate::model::{
     ClusterEvidence, ClusterId, ClusterView, MemberId, MemberState, MemberView, Part, Sentence, sentence,
@@ -109,8 +109,8 @@ fn running_snapshot(view: &ClusterView, member: MemberId) -> Option<Sentence> {
 /// A member exits if the copy of its database leaves no space for its log.
 pub fn find_full_disk(action: &StepAction, evidence: &ClusterEvidence) -> Option<Sentence> {
     let m = evidence.member(action.defragmented_member()?)?;
-    if evidence.known_host(m).is_some_and(|host| host.disk == Err(TIMED_OUT)) {
-        return Some(sentence!("the free disk space of {} is unknown: {TIMED_OUT}", m));
+    if let Some(Err(error @ DiskError::TimedOut)) = evidence.known_host(m).map(|host| &host.disk) {
+        return Some(sentence!("the free disk space of {} is unknown: {error}", m));
     }
     Some(Refusal::new(evidence.disk_shortage(m)?, free_disk_space()).line())
 }

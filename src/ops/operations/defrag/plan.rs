@@ -486,7 +486,8 @@ impl<'a> PlanBuilder<'a> {
 
     fn describe_disk(&mut self, m: &MemberView) {
         let Some(host) = self.input.view.of(m).host.as_deref() else { return };
-        match host.as_ref().and_then(|host| host.disk.as_ref()) {
+        let host = host.as_ref().map_err(ToString::to_string);
+        match host.and_then(|host| host.disk.as_ref().map_err(ToString::to_string)) {
             Ok(disk) => self.pass(sentence!("the disk of {} has {} free", m, disk.free.to_string())),
             Err(reason) => {
                 self.add_consequence(sentence!("The disk of {} is not checked: {reason}.", m));
@@ -550,6 +551,7 @@ pub fn remaining(
 mod tests {
 
     use super::*;
+    use crate::model::host::DiskError;
     use crate::model::{Alarm, AlarmKind, ClusterEvidence, MemberState};
     use crate::ops::operations::defrag::DefragOptions;
     use crate::ops::operations::defrag::checks::find_full_disk;
@@ -616,7 +618,10 @@ mod tests {
         let all = PlanRequest::Defragment(DefragOptions::default());
         assert_eq!(disk_check(&full, &all), Some(CheckResult::Block));
         assert_eq!(disk_check(&with_host(healthy(3), 0, free_disk(1_000)), &all), Some(CheckResult::Pass));
-        assert_eq!(disk_check(&with_host(healthy(3), 0, |host| host.disk = Err("it hangs")), &all), None);
+        assert_eq!(
+            disk_check(&with_host(healthy(3), 0, |host| host.disk = Err(DiskError::NoSize)), &all),
+            None
+        );
         let others =
             DefragOptions { excluded: Vec::from_iter(full.members[0].id), ..DefragOptions::default() };
         assert_eq!(disk_check(&full, &PlanRequest::Defragment(others)), None);
@@ -624,7 +629,7 @@ mod tests {
 
     #[test]
     fn disk_that_cannot_be_read_in_time_stops_the_step() {
-        let view = with_host(healthy(1), 0, |host| host.disk = Err(crate::model::host::TIMED_OUT));
+        let view = with_host(healthy(1), 0, |host| host.disk = Err(DiskError::TimedOut));
         let plan = defrag_plan(&view, &PlanRequest::Defragment(DefragOptions::default()));
         assert!(find_full_disk(&plan.steps[0].action, &view).is_some());
     }

@@ -9,7 +9,7 @@ pub(super) struct LocalCause {
     /// The text follows the name of the member.
     pub(super) text: Sentence,
     /// The logged error, if the text has only its meaning.
-    pub(super) observation: Option<String>,
+    pub(super) observation: Option<Sentence>,
     pub(super) next: NextStep,
     /// Set if the host shows another cause than the log.
     pub(super) known: Option<Cause>,

@@ -13,7 +13,7 @@ use crate::diagnose::rules::settings::proxy;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::log::{Cause, LogError};
 use crate::model::units::time_between;
-use crate::model::{ClusterEvidence, Revision};
+use crate::model::{ClusterEvidence, Part, Revision, sentence};
 
 /// Returns the time since the last exit with an error. The end of a log that the user has named is not now.
 pub(super) fn error_age(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<Duration> {
@@ -32,7 +32,8 @@ pub(super) fn explain_error(
         let source = etcd.log.as_ref().map(|log| log.source.to_string()).unwrap_or_default();
         let next = harmless!("read the lines before it in {}: etcdtop does not know this error", source);
         // The quote is all that is known about the cause.
-        return LocalCause::new(format!("{symptom}. Its log says: {}", error.quote), next);
+        let quote = Part::Quote(error.quote.clone());
+        return LocalCause::new(sentence!("{symptom}. Its log says: {quote}"), next);
     };
     if let Some((text, next)) = describe_proxy(view, etcd, error) {
         let text = format!("{symptom}: it {text}");

@@ -26,11 +26,11 @@ use super::start::{remove_force_flag, then_start};
 use crate::advice::change::harmless;
 use crate::diagnose::repair::{Repair, needs_choice_before_start};
 use crate::diagnose::rules::quorum::missing_voters;
-use crate::model::ClusterEvidence;
 use crate::model::host::local_etcd::{LocalEtcd, SupervisorReport, UnitState};
 use crate::model::host::repair::{DataOrigin, OwnData};
 use crate::model::log::LogReport;
 use crate::model::units::ago;
+use crate::model::{ClusterEvidence, Part, Sentence, sentence};
 
 pub(super) fn explain_missing_process(view: &ClusterEvidence, etcd: &LocalEtcd) -> LocalCause {
     if let Some(cause) = finished_reset(view, etcd) {
@@ -76,7 +76,7 @@ fn missing_files(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause>
     Some(LocalCause::new(format!("cannot start: {file}"), then_start(view, etcd, file.advice())))
 }
 
-fn describe_missing_data(etcd: &LocalEtcd, repair: &LocalRepair) -> String {
+fn describe_missing_data(etcd: &LocalEtcd, repair: &LocalRepair) -> Sentence {
     let text = match (&repair.choice.repair, repair.evidence.own.data) {
         (Repair::StartAsNew(_), _) => "was added, and has not started yet",
         (Repair::RebuildDb, _) => "does not run, and has no db",
@@ -84,7 +84,7 @@ fn describe_missing_data(etcd: &LocalEtcd, repair: &LocalRepair) -> String {
         _ => "does not run, and lacks its data",
     };
     match etcd.supervisor() {
-        Some(unit) if !unit.errors.is_empty() => format!("{text}; {}", unit.describe()),
+        Some(unit) if !unit.errors.is_empty() => sentence!("{text}; {}", unit.describe()),
         _ => text.into(),
     }
 }
@@ -99,7 +99,7 @@ fn explain_stop(view: &ClusterEvidence, etcd: &LocalEtcd) -> LocalCause {
     if let Some(unit) = unit
         && (!unit.errors.is_empty() || !has_ended_abruptly)
     {
-        return LocalCause::new(format!("does not run: {}", unit.describe()), unit.advice());
+        return LocalCause::new(sentence!("does not run: {}", unit.describe()), unit.advice());
     }
 
     let start = match unit {
@@ -135,8 +135,9 @@ fn responsible_unit(etcd: &LocalEtcd) -> Option<&SupervisorReport> {
 }
 
 /// A member also counts as stopped if its files have changed since its last error.
-fn describe_stop(view: &ClusterEvidence, etcd: &LocalEtcd, log: &LogReport) -> String {
+fn describe_stop(view: &ClusterEvidence, etcd: &LocalEtcd, log: &LogReport) -> Sentence {
     let Some(error) = log.final_error() else { return "was stopped".into() };
     let time = error_age(view, etcd).map_or_else(|| "earlier".into(), ago);
-    format!("does not run. It exited {time} with an error that may no longer apply: {}", error.quote)
+    let quote = Part::Quote(error.quote.clone());
+    sentence!("does not run. It exited {time} with an error that may no longer apply: {quote}")
 }
