@@ -10,11 +10,14 @@ pub mod history;
 pub mod host_rows;
 mod incident;
 mod log;
+pub(crate) mod notices;
+mod operations;
 pub mod readings;
 mod recent;
 pub(crate) mod repair;
 mod rules;
 pub mod signals;
+mod timeline;
 mod tracker;
 pub(crate) mod upgrade;
 mod verdict;
@@ -27,10 +30,11 @@ pub use finding::measurement::{Direction, Measurement, Unit};
 pub(crate) use finding::worst_problem_of;
 pub use finding::{Finding, FindingKey, Layer, MemberKey, Onset, Pane, RuleId, SizeThreshold};
 pub use finding::{FindingKind, Hazard, Observation, OutageRole};
+pub use operations::{OperationEvidence, OperationLoad};
 pub use recent::{RecentEvent, list_recent_events};
 pub use rules::RULE_GROUPS;
 pub use tracker::changes::FindingChange;
-pub use verdict::summary;
+pub use verdict::{finding_of_verdict, member_problem, summary};
 
 #[cfg(test)]
 mod tests;

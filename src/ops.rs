@@ -23,9 +23,10 @@ pub mod table;
 
 pub use engine::Engine;
 pub use event::{EngineTimeouts, OperationEvent, Progress, StopMode, StopRequest};
+pub use operations::snapshot::known::{KnownSnapshot, newest_snapshot};
 pub use operations::snapshot::list::{
-    SnapshotLister, context_of, find_restore_candidates, last_snapshot, last_snapshots_elsewhere,
-    name_in_metadata, restore_candidates,
+    SnapshotLister, context_of, find_restore_candidates, last_snapshots_elsewhere, name_in_metadata,
+    restore_candidates,
 };
 pub use operations::snapshot::plan::is_generated_name;
 pub use outcome::StopReason;

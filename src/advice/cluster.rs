@@ -7,6 +7,7 @@ use itertools::Itertools;
 use super::change::{Change, harmless};
 use super::next_step::{NextStep, StepId};
 use super::setting::AdvisedSetting;
+use crate::model::cluster::quota_severity;
 use crate::model::endpoint::is_loopback_url;
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::keys::revisions::format_revision;
@@ -173,8 +174,7 @@ impl ClusterEvidence {
     /// largest one too.
     pub(crate) fn advise_larger_quota(&self, size: Bytes) -> Option<NextStep> {
         let largest = self.responding().filter_map(|m| m.quota().bytes()).max()?;
-        let has_room = size.share_of(largest) < 0.8;
-        if !has_room {
+        if quota_severity(size.share_of(largest)).is_some() {
             return None;
         }
         let smaller = self.responding().filter(|m| m.quota().bytes().is_some_and(|quota| quota < largest));

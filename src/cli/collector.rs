@@ -10,8 +10,11 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::connect::{first_poll, print_endpoint_hint, read_journal};
 use crate::config::Settings;
-use crate::diagnose::{Diagnoser, Diagnosis, Finding, NotRead, RecentEvent, Sources, list_not_read};
-use crate::model::{ClusterEvidence, MemberId};
+use crate::diagnose::{
+    Diagnoser, Diagnosis, Finding, NotRead, OperationEvidence, RecentEvent, Sources, list_not_read,
+};
+use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView};
+use crate::ops::journal::evidence::operation_evidence;
 use crate::ops::journal::other_operation::{LockStatus, OtherOperation, read_lock};
 use crate::poll::{ClusterPoller, PollHandle, PollOptions};
 
@@ -33,7 +36,7 @@ pub struct Collector {
     pub diagnoser: Diagnoser,
     /// The past operations from the journal, and the running operation.
     pub operations: Vec<RecentEvent>,
-    running: Option<OtherOperation>,
+    operation_evidence: OperationEvidence,
     /// Why the files of this host were not read.
     host_failure: Option<&'static str>,
     client_task: Option<JoinSet<()>>,
@@ -52,7 +55,7 @@ impl Collector {
             view,
             diagnoser,
             operations: Vec::new(),
-            running: None,
+            operation_evidence: OperationEvidence::default(),
             host_failure: None,
             client_task: None,
             is_usage_wanted: false,
@@ -73,15 +76,25 @@ impl Collector {
         let mut views = self.poll.views();
         self.follow_clients();
         while let Ok(Ok(())) = timeout_at(end, views.changed()).await {
-            self.view = Arc::clone(&views.borrow_and_update());
-            let sources = self.complete(Sources::default());
-            on_poll(&self.view, &self.diagnoser.follow(&self.view, &sources));
+            let view = Arc::clone(&views.borrow_and_update());
+            self.set_view(view).await;
+            on_poll(&self.view, &self.diagnoser.follow(&self.view, &Sources::default()));
             self.follow_clients();
             // On a slow host, the member is found only now.
             if self.is_usage_wanted && self.usage_task.is_none() {
                 self.follow_usage(Duration::ZERO).await;
             }
         }
+    }
+
+    /// Goes on to the next poll. It reads the operations again if one may explain that poll.
+    pub async fn set_view(&mut self, view: Arc<ClusterEvidence>) {
+        let before = std::mem::replace(&mut self.view, view);
+        let has_stall = self.view.members.iter().any(|m| is_stalled(m, &before));
+        if has_stall || self.operation_evidence.load.is_some() || before.alarms != self.view.alarms {
+            self.read_operations().await;
+        }
+        self.view = self.diagnoser.add_operations(&self.operation_evidence, &before, Arc::clone(&self.view));
     }
 
     /// Reads the clients of the members on this host while a finding needs them.
@@ -128,25 +141,24 @@ impl Collector {
 
     /// Reads the operations of etcdtop, and this host. After `limit`, the host is read on in the background.
     pub async fn read_sources(&mut self, reach: Reach, limit: Duration) {
-        if reach != Reach::ClusterAndHost {
-            self.read_operations().await;
-            return;
-        }
-        let host = tokio::spawn(read_host(self.poll.handle(), Arc::clone(&self.view)));
-        let end = Instant::now().checked_add(limit);
+        let before = Arc::clone(&self.view);
+        let reads_host = reach == Reach::ClusterAndHost;
+        let host = reads_host.then(|| tokio::spawn(read_host(self.poll.handle(), Arc::clone(&before))));
+        let started_at = Instant::now();
         self.read_operations().await;
-        let left = end.map_or(Duration::MAX, |end| end.saturating_duration_since(Instant::now()));
-        let Ok(Ok(view)) = timeout(left, host).await else {
+        if let Some(host) = host {
             self.host_failure = Some("reading them takes long: run `etcdtop diagnose`, which waits for them");
-            return;
-        };
-        self.view = view;
-        let is_stalled = self.poll.handle().has_stalled_inspection();
-        self.host_failure = if is_stalled { Some("reading them hangs: check the disk") } else { None };
+            if let Ok(Ok(view)) = timeout(limit.saturating_sub(started_at.elapsed()), host).await {
+                self.view = view;
+                let is_stalled = self.poll.handle().has_stalled_inspection();
+                self.host_failure = is_stalled.then_some("reading them hangs: check the disk");
+            }
+        }
+        self.view = self.diagnoser.add_operations(&self.operation_evidence, &before, Arc::clone(&self.view));
     }
 
     /// An operation of etcdtop in another process is planned work, as on the dashboard.
-    pub async fn read_operations(&mut self) {
+    async fn read_operations(&mut self) {
         let view = Arc::clone(&self.view);
         let journal = spawn_blocking(move || read_journal(&view));
         let lock = match self.view.outage() {
@@ -154,8 +166,8 @@ impl Collector {
             Some(_) => LockStatus::Unknown,
         };
         let journal = journal.await.ok().flatten().unwrap_or_default();
-        self.running = OtherOperation::find(&journal, &lock, None);
-        let running = self.running.as_ref();
+        let running = OtherOperation::find(&journal, &lock, None);
+        let running = running.as_ref();
         let past = journal
             .operations
             .iter()
@@ -165,27 +177,11 @@ impl Collector {
             running.map(|now| (now.since.unwrap_or(self.view.at), format!("{}, running now", now.title)));
         self.operations =
             past.chain(now).map(|(at, text)| RecentEvent::new(at, "etcdtop".into(), text)).collect();
-        let defragmentations = &mut self.diagnoser.history.defragmentations;
-        defragmentations.journal = journal.defragmentations;
-        if let Some(running) = running {
-            running.mark_planned(defragmentations, self.view.at);
-        }
-        if let Some(since) = running.and_then(|now| now.busy_since(&self.view, self.view.at)) {
-            self.diagnoser.history.add_maintenance(since, self.view.at);
-        }
-    }
-
-    fn defragmented_member(&self) -> Option<MemberId> {
-        self.running.as_ref()?.defragmented_member(&self.view)
-    }
-
-    /// Returns `sources` with what the collector has read.
-    pub fn complete<'a>(&self, sources: Sources<'a>) -> Sources<'a> {
-        Sources { defragmented_by_us: self.defragmented_member(), ..sources }
+        self.operation_evidence = operation_evidence(&journal, running, None, &self.view, self.view.at);
     }
 
     pub fn diagnose(&self, sources: Sources<'_>) -> Diagnosis {
-        self.diagnoser.conclude(&self.view, &self.complete(sources))
+        self.diagnoser.conclude(&self.view, &sources)
     }
 
     pub fn not_read(&self) -> Vec<NotRead> {
@@ -199,6 +195,13 @@ impl Collector {
             warning!("the files of the etcd on this host were not checked, because {reason}");
         }
     }
+}
+
+/// A member that stays hung does not count, so that a long outage causes no further reads.
+fn is_stalled(m: &MemberView, before: &ClusterView) -> bool {
+    let old_state = m.id.and_then(|id| before.member(id)).map(|old| old.state);
+    m.state == MemberState::Defragmenting
+        || m.state == MemberState::Hung && old_state.is_some_and(|old| old != MemberState::Hung)
 }
 
 async fn read_host(poll: PollHandle, evidence: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {

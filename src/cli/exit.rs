@@ -10,6 +10,7 @@ use crate::dashboard::state::KeymapError;
 use crate::etcd::discovery::DiscoveryError;
 use crate::keys::KeysError;
 use crate::kubectl::PluginError;
+use crate::model::Severity;
 use crate::ops::operations::restore::RestoreError;
 use crate::ops::plan::planner::PlanError;
 use crate::os::NeedsLinuxError;
@@ -42,6 +43,16 @@ pub enum PluginStatus {
     Critical = 2,
     /// The state is not known: wrong usage or settings, or etcdtop itself failed.
     Unknown = 3,
+}
+
+impl From<Severity> for PluginStatus {
+    fn from(worst: Severity) -> Self {
+        match worst {
+            Severity::Note => Self::Ok,
+            Severity::Warning => Self::Warning,
+            Severity::Critical => Self::Critical,
+        }
+    }
 }
 
 impl Exit {

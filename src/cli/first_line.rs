@@ -4,10 +4,8 @@ use unicode_width::UnicodeWidthStr;
 
 use super::output::TextReport;
 use crate::config::{Origin, Settings};
-use crate::diagnose::{Finding, FindingKind};
-use crate::model::{
-    AlarmKind, ClusterEvidence, ClusterView, Part, Sentence, Severity, Verdict, VerdictKind, sentence,
-};
+use crate::diagnose::{Finding, FindingKind, finding_of_verdict};
+use crate::model::{AlarmKind, ClusterEvidence, ClusterView, Part, Sentence, Verdict, VerdictKind, sentence};
 
 /// The first line is the same for each terminal and for a pipe.
 const FIRST_LINE_WIDTH: usize = 80;
@@ -63,7 +61,7 @@ pub fn format_verdict(
 
 /// Returns the details of the reason that follow those of the first line.
 /// A cause and the reason can have the same headline, such as `m3 does not respond`.
-fn rest_of_reason(verdict: &Verdict, findings: &[Finding], summary: &Sentence) -> Sentence {
+pub fn rest_of_reason(verdict: &Verdict, findings: &[Finding], summary: &Sentence) -> Sentence {
     if verdict.kind == VerdictKind::Healthy {
         return Sentence::default();
     }
@@ -98,12 +96,6 @@ pub fn summary(
         return worst.line();
     }
     if worst.is_outage() { verdict.reason.shorten(columns) } else { worst.line().shorten(columns) }
-}
-
-/// Returns the worst finding, unless it is too mild to be the reason for the verdict.
-pub fn finding_of_verdict<'a>(verdict: &Verdict, findings: &'a [Finding]) -> Option<&'a Finding> {
-    let least = if verdict.kind == VerdictKind::Warning { Severity::Warning } else { Severity::Critical };
-    findings.first().filter(|f| f.severity >= least)
 }
 
 #[cfg(test)]

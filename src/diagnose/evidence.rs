@@ -14,9 +14,7 @@ use crate::model::cluster::hashes::HashCheck;
 use crate::model::host::repair::DataCopy;
 use crate::model::keys::{KeySizes, SizeEstimate, WriteReport};
 use crate::model::units::time_between;
-use crate::model::{
-    ClusterEvidence, ClusterView, MemberId, MemberState, MemberView, MetricsSample, Revision,
-};
+use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView, MetricsSample, Revision};
 
 /// Backup practice is one snapshot every 1 to 24 h. A nightly job can start late, and a day can have 25 h.
 pub const MAX_SNAPSHOT_AGE: Duration = Duration::from_secs(26 * 3600);
@@ -57,8 +55,6 @@ pub struct Sources<'a> {
     pub writes: Option<&'a WriteReport>,
     /// The writes in a snapshot, if they were read without `key_sizes`.
     pub kept_writes: Option<&'a WriteReport>,
-    /// The member that etcdtop defragments now, in this process or another. It is expected not to respond.
-    pub defragmented_by_us: Option<MemberId>,
     /// The lab injects its faults with signals, and its logs outlast their repair. So neither counts there.
     pub is_lab: bool,
     /// Whether the guide of the demo asks for a compaction before the defragmentation.

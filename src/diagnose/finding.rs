@@ -186,7 +186,7 @@ pub(in crate::diagnose) struct IncidentContext {
 
 impl Finding {
     /// Returns a finding without subject and evidence. Its past statement is `statement` too.
-    pub fn new(
+    pub(in crate::diagnose) fn new(
         rule: RuleId,
         member: Option<MemberId>,
         severity: Severity,
@@ -466,15 +466,15 @@ impl Finding {
         self.line_details().into_iter().fold(line, |line, detail| line.with_detail("; ", detail))
     }
 
-    pub(crate) fn add_observation(&mut self, line: impl Into<Sentence>) {
+    pub(in crate::diagnose) fn add_observation(&mut self, line: impl Into<Sentence>) {
         self.observations.push(line.into());
     }
 
-    pub(crate) fn add_evidence(&mut self, line: impl Into<Sentence>) {
+    pub(in crate::diagnose) fn add_evidence(&mut self, line: impl Into<Sentence>) {
         self.evidence.push(line.into());
     }
 
-    pub(crate) fn extend_evidence(&mut self, lines: impl IntoIterator<Item: Into<Sentence>>) {
+    pub(in crate::diagnose) fn extend_evidence(&mut self, lines: impl IntoIterator<Item: Into<Sentence>>) {
         self.evidence.extend(lines.into_iter().map(Into::into));
     }
 
@@ -510,7 +510,7 @@ impl Finding {
 
     /// Sets [`FindingKey::subject`].
     #[must_use]
-    pub(crate) fn with_subject(mut self, subject: impl Into<String>) -> Self {
+    pub(in crate::diagnose) fn with_subject(mut self, subject: impl Into<String>) -> Self {
         self.key.subject = Some(subject.into());
         self
     }

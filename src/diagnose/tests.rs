@@ -397,8 +397,9 @@ fn only_defragmentation_by_another_client_is_a_warning() {
     let found = diagnosed(&view);
     assert_eq!(found[0].key.rule, RuleId::MemberDefragmented);
     assert_eq!(verdict(&view, &found).0.reason, found[0].line());
-    let ours = Sources { defragmented_by_us: view.members[1].id, ..Sources::default() };
-    assert_eq!(findings_after(&view, &ClusterHistory::default(), ours), []);
+    let mut history = ClusterHistory::default();
+    history.defragmented_by_us = view.members[1].id;
+    assert_eq!(findings_after(&view, &history, Sources::default()), []);
 }
 
 /// `health` and `status` poll once and have no history.

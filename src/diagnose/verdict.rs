@@ -9,8 +9,9 @@
 //! Example: one of three members is down, and the only critical finding is about its full disk.
 //! The verdict stays DEGRADED.
 
-use super::finding::{Finding, FindingKey, FindingKind, Layer};
+use super::finding::{Finding, FindingKey, FindingKind, Layer, worst_problem_of};
 use crate::model::cluster::fleet::ClusterSummary;
+use crate::model::cluster::quota_severity;
 use crate::model::cluster::verdict::assess_cluster;
 use crate::model::log::Cause;
 use crate::model::{
@@ -124,6 +125,29 @@ fn describe_missing_majority(view: &ClusterView) -> Option<String> {
         return Some(format!("at most {possible} of {voters} voters are healthy, {quorum} are needed"));
     }
     None
+}
+
+/// Returns the worst finding, unless it is too mild to be the reason for the verdict.
+pub fn finding_of_verdict<'a>(verdict: &Verdict, findings: &'a [Finding]) -> Option<&'a Finding> {
+    let least = if verdict.kind == VerdictKind::Warning { Severity::Warning } else { Severity::Critical };
+    findings.first().filter(|f| f.severity >= least)
+}
+
+/// Returns the worst problem of a healthy member, in the few words that are shown as its state.
+pub fn member_problem(
+    view: &ClusterView,
+    findings: &[Finding],
+    m: &MemberView,
+) -> Option<(Severity, &'static str)> {
+    if !m.state.is_healthy() {
+        return None;
+    }
+    if let Some(finding) = worst_problem_of(findings, m) {
+        return Some((finding.severity, finding.label()));
+    }
+    // The alarm of one member replaces the findings about the quota of all.
+    let severity = quota_severity(m.db_size()?.share_of(m.quota().bytes()?))?;
+    if severity == Severity::Critical && view.has_no_space() { Some((severity, "near quota")) } else { None }
 }
 
 /// Returns the row of a cluster in the fleet. Keys do not work there, so the next step has none.

@@ -29,11 +29,21 @@ use super::member::{MemberState, MemberView, Quota, Role};
 use super::metrics::totals::ClusterTotals;
 use super::status::{Alarm, AlarmKind};
 use super::text::UntrustedText;
-use crate::model::{Part, Sentence, sentence};
+use crate::model::{Part, Sentence, Severity, sentence};
 
 /// Under NOSPACE, a db counts as full from this share of its quota on.
 /// The rest is room for writes until the user acts.
 pub(crate) const FULL_SHARE: f64 = 0.9;
+/// Db size above which a finding is a warning, in percent of the quota. From etcd-defrag.
+pub(crate) const QUOTA_WARNING: u8 = 80;
+/// Critical db size, in percent of the quota. From etcd's alert `etcdDatabaseQuotaLowSpace`.
+pub(crate) const QUOTA_CRITICAL: u8 = 95;
+
+/// Judges the share of its quota that a db takes.
+pub(crate) fn quota_severity(share: f64) -> Option<Severity> {
+    let limits = [(QUOTA_CRITICAL, Severity::Critical), (QUOTA_WARNING, Severity::Warning)];
+    limits.into_iter().find(|(percent, _)| share > f64::from(*percent) / 100.0).map(|(_, severity)| severity)
+}
 
 /// Replies contradict each other in a way that one healthy cluster cannot cause.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

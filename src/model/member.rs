@@ -16,6 +16,7 @@ use super::ids::{Bytes, MemberId, Revision};
 use super::log::LogReport;
 use super::membership::{ListedMember, MemberRecord};
 use super::metrics::MetricsSample;
+use super::severity::Severity;
 use super::status::{AlarmKind, MemberStatus};
 use super::text::{UntrustedText, shell_quoted};
 use super::units::time_between;
@@ -123,9 +124,18 @@ impl MemberState {
         format!("{} {rest}", if count == 1 { singular } else { plural })
     }
 
+    /// Returns how bad the state is by itself. Its marks, colours and events have this severity.
+    pub(crate) const fn severity(self) -> Severity {
+        match self {
+            Self::Ok | Self::Defragmenting | Self::Connecting | Self::OutOfReach => Severity::Note,
+            Self::Slow | Self::Starting | Self::Unstarted | Self::Removed => Severity::Warning,
+            _ => Severity::Critical,
+        }
+    }
+
     /// Returns whether something is known to be wrong. A slow member has a problem, although it is healthy.
     pub(crate) const fn has_problem(self) -> bool {
-        !matches!(self, Self::Ok | Self::Defragmenting | Self::Connecting | Self::OutOfReach)
+        !matches!(self.severity(), Severity::Note)
     }
 
     /// Returns whether the member is known not to serve.

@@ -4,6 +4,7 @@
 //! This file writes the lines of `format`. [`history`] reads them, and [`resume`] finds what is left to do.
 //! [`operation`] turns events into the state of an operation. `other_operation` follows another process.
 
+pub(crate) mod evidence;
 pub(super) mod format;
 pub mod history;
 mod host;

@@ -16,11 +16,10 @@ use super::client::PrometheusClient;
 use super::cluster::{ScrapedCluster, TargetKey, clusters};
 use super::error::PrometheusError;
 use super::search::{QueryTime, instances_of, no_metrics};
-use crate::advice::change::harmless;
 use crate::config::PrometheusSettings;
-use crate::diagnose::{self, Diagnoser, Finding, RuleId, Sources};
+use crate::diagnose::{self, Diagnoser, Finding, Sources, notices};
 use crate::model::cluster::fleet::ClusterSummary;
-use crate::model::{ClusterEvidence, ClusterView, Severity};
+use crate::model::{ClusterEvidence, ClusterView};
 
 pub use self::queries::fleet_queries;
 
@@ -119,11 +118,8 @@ impl ScrapedFleet {
         }
         let mut findings = Diagnoser::once(&view, &Sources::default()).findings;
         if let Some(line) = label_problem {
-            let meaning =
-                "etcd has no metric with its cluster id. Only labels identify a cluster and its members.";
-            let next = harmless!("use --prometheus-cluster-labels to name the labels of a cluster");
-            let finding = Finding::new(RuleId::Prometheus, None, Severity::Warning, line, next, meaning);
-            findings.insert(findings.partition_point(|f| f.severity > Severity::Warning), finding);
+            let finding = notices::prometheus_labels(line);
+            findings.insert(findings.partition_point(|f| f.severity > finding.severity), finding);
         }
         let summary = ClusterSummary {
             rate: if answers.is_stale() { None } else { answers.write_rate },

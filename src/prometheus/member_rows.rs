@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 
+use crate::model::cluster::FULL_SHARE;
 use crate::model::{
     Alarm, AlarmKind, ClusterEvidence, ClusterId, ClusterView, ConnectionFlags, MemberId, MemberState,
     MemberStatus, MemberView, MetricsSample, RaftIndex, Revision, Role, Term, UntrustedText,
@@ -191,7 +192,7 @@ impl AlarmSigns {
             return true;
         }
         // A large request raises the alarm below the quota.
-        if self.quota_share >= 0.9 {
+        if self.quota_share >= FULL_SHARE {
             return self.has_exhausted_calls || self.stays(AlarmKind::NoSpace, before);
         }
         // A member with a long apply queue also returns `ResourceExhausted`, but it still applies other puts.

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::cli::connect::settings_and_access;
+use crate::cli::connect::{first_verdict, settings_and_access};
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
 use crate::cli::output;
@@ -22,7 +22,6 @@ use crate::config::{Settings, parse_duration, snapshot_dir};
 use crate::dashboard::tasks::host_clock::HostClock;
 use crate::keys::{KeyReader, REPORT_SPAN, WriteTally, WriteWatcher};
 use crate::model::Bytes;
-use crate::model::cluster::verdict::assess_cluster;
 use crate::model::keys::KeyReport;
 use crate::model::units::quantity;
 use crate::os::signals::Signals;
@@ -116,7 +115,7 @@ async fn record_views(
         if status_printed_at.elapsed() >= STATUS_INTERVAL {
             status_printed_at = Instant::now();
             let written = recorder.written();
-            let verdict = assess_cluster(&view);
+            let verdict = first_verdict(&view);
             note!("{}, {}: {}", quantity(written.views, "poll"), Bytes(written.bytes), verdict.headline);
         }
         if let Some(by) = clock.was_set() {

@@ -344,7 +344,7 @@ async fn plan(
     let journal = async {
         let Some(cluster) = evidence.cluster_id else { return OperationHistory::default() };
         let mut history = read_history(cluster).await;
-        lister.check_journal(&mut history).await;
+        lister.check_journal(&mut history, &snapshot_dir(settings)).await;
         history
     };
     let retention = async {

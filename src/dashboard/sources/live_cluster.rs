@@ -217,7 +217,11 @@ impl<'a> ClusterSource<'a> {
             leases: None,
             lease_task: None,
             deletion: DeleteMeasurement::default(),
-            operations: OperationRunner::new(settings, options.lab_directory),
+            operations: OperationRunner::new(
+                settings,
+                options.lab_directory,
+                state.session.snapshot_path.clone(),
+            ),
             snapshots: SnapshotTasks::new(state.session.snapshot_path.clone()),
             keys: KeyTasks::new(directories),
             recorder: options.recorder,

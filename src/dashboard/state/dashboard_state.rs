@@ -4,7 +4,7 @@ pub(super) mod mode;
 
 use std::collections::BTreeMap;
 use std::mem::{replace, swap};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,19 +26,16 @@ use super::panes::log::{LogRow, LogTable};
 use super::panes::signals::SignalTable;
 use super::screen::Screen;
 use super::toast::{ToastKind, ToastQueue};
-use crate::advice::change::harmless;
-use crate::advice::next_step::Means;
 use crate::config::ThemeName;
 use crate::diagnose::history::past::PAST_SPAN;
 use crate::diagnose::history::{COARSE_SPAN, FINE_SPAN};
-use crate::diagnose::{Finding, Pane, RuleId};
+use crate::diagnose::{Finding, Pane, notices};
 use crate::lab::view::diagram::Diagram;
 use crate::model::cluster::event::EventKind;
 use crate::model::ids::cluster_name;
 use crate::model::keys::KeyGroup;
 use crate::model::{ClusterEvidence, ClusterId, MemberId, Revision, Sentence, Severity};
 use crate::ops::journal::operation::Operation;
-use crate::ops::last_snapshot;
 use crate::ops::operations::delete::DeleteTarget;
 use mode::DashboardMode;
 
@@ -383,10 +380,7 @@ impl State {
     }
 
     pub(crate) fn add_notice(&mut self, line: &str) {
-        let meaning = "Other users can read a key or a password, or this user cannot read a certificate.";
-        let next = harmless!("check the settings").by(Means::Etcdtop("config show".into()));
-        let notice = Finding::new(RuleId::Settings, None, Severity::Note, line, next, meaning);
-        self.session.notices.push(notice);
+        self.session.notices.push(notices::settings(line));
         self.shown.findings.clone_from(&self.session.notices);
     }
 
@@ -410,20 +404,6 @@ impl State {
     /// An operation in a recording does not run now.
     pub(crate) fn running_now(&self) -> Option<&Operation> {
         if self.mode.is_replay() { None } else { self.newest().operations.running() }
-    }
-
-    /// Returns the time and the file of the last snapshot, if it is not in the snapshot directory.
-    pub(crate) fn last_snapshot_elsewhere(&self, cluster: ClusterId) -> Option<(Timestamp, &Path)> {
-        let snapshots = &self.shown.snapshots;
-        let Some(Ok(_)) = &snapshots.listing else { return None };
-        let journal = &self.shown.operations.history;
-        let (taken_at, file) =
-            last_snapshot(journal, &self.session.snapshot_path, snapshots.saved(), Some(cluster))?;
-        let file = file?;
-        if snapshots.newest(cluster).is_some_and(|newest| newest.path == file) {
-            return None;
-        }
-        Some((taken_at, file))
     }
 
     /// Returns the number of events since the time on screen.

@@ -24,6 +24,8 @@ use crate::model::units::{age, time_between};
 use crate::model::{
     Bytes, ClusterEvidence, ClusterView, Event, MemberId, MemberView, Sentence, Severity, Verdict,
 };
+use crate::ops::newest_snapshot;
+use crate::snapshot::SavedSnapshot;
 use keys::KeyData;
 use operations::OperationsState;
 use snapshot_directory::SnapshotDirectory;
@@ -111,6 +113,10 @@ impl Observation {
 
     pub const fn history(&self) -> &ClusterHistory {
         &self.diagnoser.history
+    }
+
+    pub(crate) fn newest_snapshot(&self) -> Option<&SavedSnapshot> {
+        newest_snapshot(&self.operations.history, self.snapshots.saved(), self.view.cluster_id?)
     }
 
     /// Returns the reading of a signal on a member. Of several peers or methods, it is the highest now.

@@ -34,6 +34,7 @@ use crate::recording::RecordingEntry;
 
 pub(crate) struct OperationRunner {
     mode: AccessMode,
+    snapshot_directory: PathBuf,
     journals: Option<PathBuf>,
     on_hangup: OnHangup,
     /// A confirmed plan waits in this task for its journal and the cluster lock, because disk and cluster may
@@ -64,8 +65,9 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl OperationRunner {
     /// `lab` is the directory of a lab, which has a journal of its own.
-    pub(crate) fn new(settings: &Settings, lab: Option<&Path>) -> Self {
+    pub(crate) fn new(settings: &Settings, lab: Option<&Path>, snapshot_directory: PathBuf) -> Self {
         Self {
+            snapshot_directory,
             mode: access_mode(settings),
             journals: lab.map(lab::state_directory).or_else(state_directory),
             on_hangup: settings.on_hangup.value,
@@ -124,6 +126,7 @@ impl OperationRunner {
         let known = self.known.clone();
         let snapshot = self.snapshot_presence.clone();
         let lister = self.cluster.clone();
+        let snapshot_directory = self.snapshot_directory.clone();
         let read = spawn_blocking(move || {
             let state = history::journal_version(&directory, cluster);
             if known.as_ref() == Some(&state) && !snapshot.is_some_and(|snapshot| snapshot.has_changed()) {
@@ -136,7 +139,7 @@ impl OperationRunner {
         self.reading = Some(tokio::spawn(async move {
             let (state, mut history) = read.await.ok()??;
             if let Some(lister) = lister {
-                lister.check_journal(&mut history).await;
+                lister.check_journal(&mut history, &snapshot_directory).await;
             }
             Some((state, history))
         }));

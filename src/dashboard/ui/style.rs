@@ -87,13 +87,12 @@ impl From<Severity> for Mark {
 
 impl From<MemberState> for Mark {
     fn from(state: MemberState) -> Self {
-        use MemberState::{Connecting, Defragmenting, Ok, OutOfReach, Removed, Slow, Starting, Unstarted};
+        use MemberState::{Connecting, Defragmenting, Ok, OutOfReach};
         match state {
             Ok => Self::Ok,
             Connecting | OutOfReach => Self::Waiting,
             Defragmenting => Self::Running,
-            Slow | Starting | Unstarted | Removed => Self::Warning,
-            _ => Self::Critical,
+            _ => state.severity().into(),
         }
     }
 }
@@ -102,9 +101,8 @@ impl From<VerdictKind> for Mark {
     fn from(kind: VerdictKind) -> Self {
         match kind {
             VerdictKind::Healthy => Self::Ok,
-            VerdictKind::Warning | VerdictKind::Degraded => Self::Warning,
             VerdictKind::Connecting => Self::Waiting,
-            _ => Self::Critical,
+            _ => kind.severity().into(),
         }
     }
 }

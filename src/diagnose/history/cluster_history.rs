@@ -30,6 +30,8 @@ const MIN_SCRAPE_AGE: Duration = Duration::from_secs(20);
 const MIN_POLL_AGE: Duration = Duration::from_secs(5);
 /// The rate of an index over less time is too unsteady.
 const MIN_RATE_SPAN: Duration = Duration::from_secs(3);
+/// A view may be older than the end of a recovery, and still have its alarm.
+const MAX_VIEW_DELAY: Duration = Duration::from_secs(2);
 
 /// These signals have a chart, but no reading.
 const ONLY_IN_CHARTS: [&str; 3] = [names::IN_USE, names::HOST_CPU, names::HOST_MEMORY];
@@ -52,6 +54,10 @@ pub struct ClusterHistory {
     problems: PhaseHistory,
     maintenance: MaintenancePeriods,
     pub(crate) defragmentations: DefragmentationHistory,
+    /// The member that etcdtop defragments now. It is expected not to respond.
+    pub(in crate::diagnose) defragmented_by_us: Option<MemberId>,
+    /// When etcdtop has last recovered the cluster from NOSPACE.
+    pub(in crate::diagnose) no_space_recovered_at: Option<Timestamp>,
     started_at: Option<Timestamp>,
     latest: Option<Timestamp>,
     leader: Option<(MemberId, Option<Term>)>,
@@ -319,7 +325,7 @@ impl ClusterHistory {
 
     /// Records that an operation of etcdtop, in this process or another, has slowed the cluster down in this
     /// time.
-    pub(crate) fn add_maintenance(&mut self, from: Timestamp, to: Timestamp) {
+    pub(in crate::diagnose) fn add_maintenance(&mut self, from: Timestamp, to: Timestamp) {
         self.maintenance.add(from, to);
     }
 
@@ -336,6 +342,12 @@ impl ClusterHistory {
     /// Returns the start and the end of each time in which an operation slowed the cluster down.
     pub(crate) fn maintenance_times(&self) -> impl Iterator<Item = (Timestamp, Timestamp)> {
         self.maintenance.times()
+    }
+
+    /// Returns the time since a recovery from NOSPACE, if that was in the last hour and the alarm is back.
+    pub(crate) fn time_since_failed_recovery(&self, view: &ClusterView) -> Option<Duration> {
+        let since = time_between(self.no_space_recovered_at?, view.at);
+        if view.has_no_space() && (MAX_VIEW_DELAY..=RECENT).contains(&since) { Some(since) } else { None }
     }
 
     /// Returns the starts of the last processes of a member, the oldest first.

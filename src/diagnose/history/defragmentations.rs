@@ -75,7 +75,7 @@ impl DefragmentationHistory {
         }
     }
 
-    pub(crate) fn just_measured(&self) -> &[Defragmentation] {
+    pub(in crate::diagnose) fn just_measured(&self) -> &[Defragmentation] {
         &self.just_measured
     }
 

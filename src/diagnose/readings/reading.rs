@@ -6,9 +6,9 @@ use itertools::Itertools;
 use jiff::Timestamp;
 
 use crate::advice::next_step::NextStep;
-use crate::diagnose::finding::MemberKey;
 use crate::diagnose::finding::life::{Life, LifeStage};
 use crate::diagnose::finding::measurement::Unit;
+use crate::diagnose::finding::{Finding, Layer, MemberKey};
 use crate::diagnose::history::shown::SeriesKey;
 use crate::diagnose::signals::{Signal, Subject};
 use crate::model::endpoint::parse_urls;
@@ -223,6 +223,22 @@ impl Reading {
     /// Returns whether the value is unusual now, or has been critical.
     pub fn is_unusual(&self) -> bool {
         self.severity().is_some() || self.stall.is_some() || self.past_peak().is_some()
+    }
+
+    /// Returns whether a finding is about this signal, about the same problem, or about its cause.
+    pub(crate) fn is_explained_by(&self, finding: &Finding) -> bool {
+        let is_own = |f: &Finding| f.signal.as_ref().is_some_and(|(name, _)| *name == self.signal.name);
+        if finding.parts().iter().any(is_own) {
+            return true;
+        }
+        let layer = self.signal.layer;
+        let is_same_problem = finding.layer == Some(layer) && finding.members.contains(&self.member);
+        let is_effect = match layer {
+            Layer::Network => finding.is_failure(),
+            Layer::Raft | Layer::Requests => finding.is_failure() || finding.layer.is_some(),
+            _ => false,
+        };
+        finding.is_problem() && (is_same_problem || is_effect)
     }
 
     /// Returns whether only a comparison makes the value unusual.

@@ -217,6 +217,12 @@ impl Signal {
         self.needs_host && self.can_delay && self.layer <= Layer::Memory
     }
 
+    /// Judges a number by itself, without its duration and its circumstances.
+    pub(crate) fn severity_of(&self, number: f64) -> Option<Severity> {
+        let is_stall = self.stall.is_some_and(|limit| number >= limit);
+        if is_stall { Some(Severity::Critical) } else { self.limits.severity(number) }
+    }
+
     /// Returns whether both ends of a link count the same events.
     pub fn is_of_link(&self) -> bool {
         self.scope == Scope::Link

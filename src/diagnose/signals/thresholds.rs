@@ -2,12 +2,8 @@
 
 use std::time::Duration;
 
+use crate::model::cluster::quota_severity;
 use crate::model::{Bytes, Severity};
-
-/// Db size above which a finding is a warning, in percent of the quota. From etcd-defrag.
-pub const QUOTA_WARNING: u8 = 80;
-/// Critical db size, in percent of the quota. From etcd's alert `etcdDatabaseQuotaLowSpace`.
-pub const QUOTA_CRITICAL: u8 = 95;
 
 /// Less in use, in percent of the db size, is worse. 50 is from etcd's alert
 /// `etcdDatabaseHighFragmentationRatio`.
@@ -27,8 +23,8 @@ pub fn fragmentation(size: Bytes, in_use: Bytes, quota: Option<Bytes>) -> Option
     let free = size.saturating_sub(in_use);
     let is_large = size > LARGE || size.share_of(quota) > 0.5;
     let is_mostly_free = is_large && in_use.share_of(size) < to_share(IN_USE_WARNING);
-    let is_near_quota = size.share_of(quota) > to_share(QUOTA_WARNING);
-    let stays_near_quota = in_use.share_of(quota) > to_share(QUOTA_WARNING);
+    let is_near_quota = quota_severity(size.share_of(quota)).is_some();
+    let stays_near_quota = quota_severity(in_use.share_of(quota)).is_some();
     if is_mostly_free || (is_near_quota && !stays_near_quota) {
         return Some(Severity::Warning);
     }

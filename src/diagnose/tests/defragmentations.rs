@@ -74,8 +74,10 @@ fn command_finds_the_job_in_the_counters_only_if_they_prove_its_time() {
 #[test]
 fn two_voters_at_once_are_one_warning_also_if_one_is_ours() {
     let view = with_state(view_with_job(12, 120, 1), 1, MemberState::Defragmenting, "why");
-    let sources = Sources { defragmented_by_us: view.members[0].id, ..Sources::default() };
-    let Diagnosis { verdict, findings, .. } = Diagnoser::once(&view, &sources);
+    let mut diagnoser = Diagnoser::default();
+    diagnoser.history.defragmented_by_us = view.members[0].id;
+    diagnoser.history.push(&view);
+    let Diagnosis { verdict, findings, .. } = diagnoser.conclude(&view, &Sources::default());
     assert_eq!((verdict.kind, findings.len()), (VerdictKind::Warning, 1));
     assert_eq!(findings[0].key.rule, RuleId::MemberDefragmented);
     assert_eq!(verdict.reason.member_names(), ["m1", "m2"]);

@@ -20,6 +20,7 @@ use crate::lab::scenario::OfferedAction::{Each, One};
 use crate::lab::scenario::{CoursePart, Scenario, ScenarioCluster, scenario};
 use crate::lab::view::WatcherView;
 use crate::lab::view::diagram::{Diagram, FileMap, FileStage, HistoryDiagram};
+use crate::model::cluster::{QUOTA_WARNING, quota_severity};
 use crate::model::keys::history::KeyChange;
 use crate::model::{Bytes, MemberView};
 
@@ -253,8 +254,8 @@ fn check_free_space(lab: &GoalContext<'_>) -> GoalResult {
 
 fn check_below_quota(lab: &GoalContext<'_>) -> GoalResult {
     let (size, quota) = lab.now.fullest_db().ok_or("the quota is unknown")?;
-    let missing = format!("the db size is {size}, still above 80% of the quota, {quota}");
-    require(size.share_of(quota) <= 0.8, &missing)
+    let missing = format!("the db size is {size}, still above {QUOTA_WARNING}% of the quota, {quota}");
+    require(quota_severity(size.share_of(quota)).is_none(), &missing)
 }
 
 /// NOSPACE with nothing to reclaim: live keys fill the quota.

@@ -50,7 +50,7 @@ pub fn diff_views(before: &ClusterView, after: &ClusterView, verdicts: (&Verdict
     for m in &after.members {
         let Some(old) = find_same(before, m) else { continue };
         if is_state_change(old, m) && !after.is_gap() {
-            list.push(state_severity(m.state), EventKind::Member, m.id, state_line(old, m));
+            list.push(m.state.severity(), EventKind::Member, m.id, state_line(old, m));
         }
         version_change(old, m, &mut list);
     }
@@ -243,18 +243,6 @@ fn find_same<'a>(view: &'a ClusterView, m: &MemberView) -> Option<&'a MemberView
     match m.id {
         Some(id) => view.member(id),
         None => view.members.iter().find(|old| old.id.is_none() && old.endpoint == m.endpoint),
-    }
-}
-
-const fn state_severity(state: MemberState) -> Severity {
-    match state {
-        MemberState::Ok
-        | MemberState::Connecting
-        | MemberState::Unstarted
-        | MemberState::Defragmenting
-        | MemberState::OutOfReach => Severity::Note,
-        MemberState::Slow | MemberState::Starting | MemberState::Removed => Severity::Warning,
-        _ => Severity::Critical,
     }
 }
 

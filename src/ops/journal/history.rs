@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::mem::discriminant;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,7 @@ use crate::ops::plan::run_options::RunOptions;
 use crate::ops::plan::{PlanId, PlanRequest, Step, StepAction};
 use crate::ops::table::StepKind;
 use crate::os::{files, mounts};
+use crate::snapshot::{SavedSnapshot, SnapshotMetadata};
 
 /// A month of nightly runs on three members.
 const MAX_DEFRAGMENTATIONS: usize = 90;
@@ -218,6 +219,13 @@ pub struct OperationHistory {
     /// The two fields above are `None` if the file is gone. This one still has its path.
     #[serde(skip)]
     pub snapshot_presence: Option<SnapshotPresence>,
+    /// The snapshots in the directory of that file, if it is not the snapshot directory.
+    /// `SnapshotLister::list_elsewhere` reads them.
+    #[serde(skip)]
+    pub snapshots_elsewhere: Vec<SavedSnapshot>,
+    /// The end of the last successful recovery from NOSPACE.
+    #[serde(skip)]
+    pub recovered_at: Option<Timestamp>,
     /// Members with other data than the majority, from the newest hash check that could tell.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub different_data: Vec<MemberId>,
@@ -277,6 +285,8 @@ impl OperationHistory {
             }
         }
         operation.fold(event, at);
+        let actions = operation.steps.iter().filter_map(|(step, _)| step.action.as_ref());
+        self.recovered_at = operation.recovered_at(actions).or(self.recovered_at);
         Some(())
     }
 
@@ -324,26 +334,28 @@ impl OperationHistory {
 }
 
 /// The file of the last snapshot in a journal, and whether it was gone when the journal was read.
-/// A user can delete or unmount the file, and bring it back. That does not change the journal.
+/// A user can delete or unmount the file, bring it back, or verify it. That does not change the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotPresence {
     file: PathBuf,
     is_gone: bool,
+    metadata_modified_at: Option<SystemTime>,
 }
 
 impl SnapshotPresence {
     fn new(file: PathBuf) -> Self {
-        Self { is_gone: is_gone(&file), file }
+        // A disk that hangs does not tell.
+        if !file.is_absolute() || !mounts::is_responding(&file) {
+            return Self { file, is_gone: false, metadata_modified_at: None };
+        }
+        let metadata_modified_at =
+            fs::metadata(SnapshotMetadata::path_of(&file)).and_then(|m| m.modified()).ok();
+        Self { is_gone: matches!(file.try_exists(), Ok(false)), metadata_modified_at, file }
     }
 
     pub(crate) fn has_changed(&self) -> bool {
-        is_gone(&self.file) != self.is_gone
+        Self::new(self.file.clone()) != *self
     }
-}
-
-/// Returns whether a file surely does not exist. A disk that hangs does not tell.
-fn is_gone(file: &Path) -> bool {
-    file.is_absolute() && mounts::is_responding(file) && matches!(file.try_exists(), Ok(false))
 }
 
 fn cluster_of(entry: &fs::DirEntry) -> Option<ClusterId> {

@@ -5,13 +5,13 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::model::{MemberId, Sentence, Severity, sentence};
+use crate::model::{AlarmKind, MemberId, Sentence, Severity, sentence};
 use crate::ops::event::{OperationEvent, Progress};
 use crate::ops::operations::member::MemberChange;
 use crate::ops::operations::recovery::cause::HOW_TO_FIND;
 use crate::ops::outcome::{OperationOutcome, StepOutcome, StepStats, step_line};
 use crate::ops::plan::rows::PlanRow;
-use crate::ops::plan::{Plan, PlanRequest, Step};
+use crate::ops::plan::{Plan, PlanRequest, Step, StepAction};
 use crate::ops::table::properties::SafePoint;
 use crate::snapshot::HeldSnapshot;
 
@@ -117,6 +117,7 @@ impl Operation {
             times.push(&mut time.started_at);
             times.extend(&mut time.finished_at);
         }
+        times.extend(self.end.as_mut().map(|(_, at)| at));
         for at in times {
             *at = at.checked_add(by).unwrap_or(*at);
         }
@@ -300,6 +301,17 @@ impl<P, S: From<Step>> Operation<P, S> {
             is_stopping: false,
             end: None,
         }
+    }
+
+    /// Returns its end if it has succeeded, and one of its `actions` has disarmed NOSPACE.
+    pub(super) fn recovered_at<'a>(
+        &self,
+        mut actions: impl Iterator<Item = &'a StepAction>,
+    ) -> Option<Timestamp> {
+        let Some((OperationOutcome::Done, at)) = self.end else { return None };
+        actions
+            .any(|action| matches!(action, StepAction::Disarm { alarm: AlarmKind::NoSpace, .. }))
+            .then_some(at)
     }
 
     /// Updates the state with an event, for the screen and for the history. The history needs no log.

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use tokio::time::{sleep, timeout};
 
 use super::history::{OperationHistory, PastStep};
-use crate::diagnose::history::defragmentations::DefragmentationHistory;
+use crate::diagnose::OperationLoad;
 use crate::etcd::{Connection, EtcdError};
 use crate::model::text::printable;
 use crate::model::{AlarmKind, ClusterView, ConnectionFlags, MemberId, MemberState, Sentence, sentence};
@@ -79,26 +79,22 @@ impl OtherOperation {
         members.find(|id| view.member(*id).is_some_and(|m| m.state == MemberState::Defragmenting))
     }
 
-    /// Records that the defragmentations of its members are planned now.
-    pub(crate) fn mark_planned(&self, history: &mut DefragmentationHistory, now: Timestamp) {
-        for step in &self.announcement.defragmentations {
-            history.mark_planned(step.member, now);
-        }
-    }
-
     /// Returns since when it loads the cluster, at the latest since `last_poll`.
     /// A plan about members only waits for the user.
-    pub(crate) fn busy_since(&self, view: &ClusterView, last_poll: Timestamp) -> Option<Timestamp> {
+    pub(super) fn load(&self, view: &ClusterView, last_poll: Timestamp) -> Option<OperationLoad> {
         if self.announcement.is_member_operation {
             return None;
         }
         let started_at = self.since?;
-        if view.at.duration_since(started_at).unsigned_abs() < MAX_LOCK_RECORD_AGE {
+        let since = if view.at.duration_since(started_at).unsigned_abs() < MAX_LOCK_RECORD_AGE {
             // The start is on the clock of another host, which may be ahead.
-            return Some(started_at.min(last_poll));
-        }
-        // An old lock may be that of a killed process, so it counts only during a defragmentation.
-        if self.defragmented_member(view).is_some() { Some(last_poll) } else { None }
+            started_at.min(last_poll)
+        } else {
+            // An old lock may be that of a killed process, so it counts only during a defragmentation.
+            self.defragmented_member(view).and(Some(last_poll))?
+        };
+        let loads_all_members = self.announcement.defragmentations.is_empty();
+        Some(OperationLoad { since, until: view.at, loads_all_members })
     }
 
     /// Returns the operation that another process runs now.

@@ -2,6 +2,7 @@
 
 pub(crate) mod copy;
 pub(crate) mod drill_check;
+pub(in crate::ops) mod known;
 pub(in crate::ops) mod list;
 pub(crate) mod other_tools;
 pub(in crate::ops) mod partial_file;

@@ -1,14 +1,12 @@
 //! The evidence for a plan. The commands and the dashboard both collect it here. No I/O.
 
-use std::path::Path;
-
 use super::conditions::{Refusal, wait};
 use super::planner::PlanInput;
 use super::{CheckResult, Plan, PlanId, PlanRequest, PreflightCheck};
 use crate::ops::journal::history::{OperationHistory, PastOperation};
 use crate::ops::journal::operation::Operation;
 use crate::ops::journal::other_operation::{LockStatus, OtherOperation};
-use crate::ops::operations::snapshot::list::last_snapshot;
+use crate::ops::operations::snapshot::known::{has_other_cluster, newest_snapshot};
 use crate::snapshot::SavedSnapshot;
 
 impl PlanInput {
@@ -16,10 +14,16 @@ impl PlanInput {
     /// `snapshots` are those in [`Self::snapshot_directory`], the newest first.
     #[must_use]
     pub fn with_history(mut self, journal: &OperationHistory, snapshots: &[SavedSnapshot]) -> Self {
-        let cluster = self.view.cluster_id;
-        if let Some((at, file)) = last_snapshot(journal, &self.snapshot_directory, snapshots, cluster) {
-            self.last_snapshot = Some(at);
-            self.last_snapshot_file = file.map(Path::to_owned);
+        if let Some(newest) = self.view.cluster_id.and_then(|id| newest_snapshot(journal, snapshots, id)) {
+            self.last_snapshot = Some(newest.taken_at);
+            self.last_snapshot_file = Some(newest.path.clone());
+        }
+        // A recording has only the time of the last snapshot in the journal.
+        if journal.last_snapshot_file.is_none()
+            && journal.last_snapshot > self.last_snapshot
+            && !has_other_cluster(snapshots)
+        {
+            (self.last_snapshot, self.last_snapshot_file) = (journal.last_snapshot, None);
         }
         self.defragmentations.journal.clone_from(&journal.defragmentations);
         self.different_data.extend(&journal.different_data);

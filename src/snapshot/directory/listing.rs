@@ -87,6 +87,11 @@ impl SavedSnapshot {
         self.metadata.is_some() && self.problem.is_none()
     }
 
+    /// Like [`Self::is_verified`], and the file is not newer than that result.
+    pub(crate) const fn is_still_verified(&self) -> bool {
+        self.is_verified() && !self.is_modified
+    }
+
     /// Returns the context with which the snapshot was saved, if there was one.
     pub(crate) fn context(&self) -> Option<&str> {
         let metadata = self.metadata.as_ref()?;

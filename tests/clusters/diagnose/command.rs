@@ -5,13 +5,17 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Stdio};
 
 use etcd_client::{AlarmAction, AlarmType};
+use etcdtop::model::Bytes;
 use etcdtop::sandbox::SandboxOptions;
 use serde_json::Value;
 
+use crate::common::job::JobHost;
+use crate::common::proxy::{ProxyFault, endpoints_of};
 use crate::common::pty::Pty;
 use crate::common::run::{json, program, run_blocking};
 use crate::common::{clean_command, wait_for};
-use crate::support::cluster::TestCluster;
+use crate::support::cluster::{TestCluster, behind_proxies};
+use crate::support::operate::fill;
 use crate::support::writes::client;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -78,19 +82,11 @@ impl Drop for KillOnDropChild {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn watch_prints_new_and_resolved_findings() {
-    let cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
+/// Starts `diagnose --watch`. The function waits for an event of a finding.
+fn watch(endpoints: &str) -> (KillOnDropChild, impl Fn(&str, &str) -> Value + use<>) {
     let mut command = clean_command(program());
-    let endpoints = cluster.endpoints_text();
-    let mut child = KillOnDropChild(
-        command
-            .args(["diagnose", "--watch", "-o", "jsonl", "--endpoints", &endpoints])
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap(),
-    );
+    command.args(["diagnose", "--watch", "-o", "jsonl", "--endpoints", endpoints]);
+    let mut child = KillOnDropChild(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap());
     let lines = BufReader::new(child.0.stdout.take().unwrap()).lines();
     let (sender, changes) = std::sync::mpsc::channel::<Value>();
     std::thread::spawn(move || {
@@ -98,17 +94,66 @@ async fn watch_prints_new_and_resolved_findings() {
             let _ = sender.send(serde_json::from_str(&line).unwrap());
         }
     });
-    let wait_for_change = |event: &str, name: &str| {
+    let wait_for_change = move |event: &str, name: &str| {
         wait_for(&format!("the event {event} for {name}"), || {
             changes.try_iter().find(|change| change["event"] == event && change["finding"]["name"] == name)
         })
     };
+    (child, wait_for_change)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watch_prints_new_and_resolved_findings() {
+    let cluster = TestCluster::start(SandboxOptions { members: 1, ..SandboxOptions::default() }).await;
+    let (_child, wait_for_change) = watch(&cluster.endpoints_text());
     // Findings that exist at the start are printed, too: there is no snapshot of this cluster.
     wait_for_change("found", "no_backup");
     client(&cluster).await.alarm(AlarmAction::Activate, AlarmType::Corrupt, None).await.unwrap();
     assert_eq!(wait_for_change("found", "alarm_corrupt")["finding"]["severity"], "critical");
     cluster.etcdctl(&["alarm", "disarm"]);
     wait_for_change("over", "alarm_corrupt");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
+async fn watch_does_not_advise_to_restart_a_member_that_hangs_during_an_operation() {
+    let (cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
+    let (_child, wait_for_change) = watch(&endpoints_of(&proxies));
+    wait_for_change("found", "no_backup");
+    let status =
+        json(&run_blocking(&["status", "-o", "json", "--endpoints", &cluster.endpoints_text()]).await);
+    let holder = serde_json::json!({
+        "user": "alice", "host": "cp2", "process": 7, "title": "Compaction", "plan": "p",
+        "since": jiff::Timestamp::now(), "cluster": status["cluster_id"],
+    });
+    cluster.etcdctl(&[
+        "put",
+        "etcdtop/lock",
+        &serde_json::json!({"version": 1, "holder": holder}).to_string(),
+    ]);
+    proxies[cluster.follower()].set(ProxyFault::Blackhole);
+    let change = wait_for_change("found", "member_not_serving");
+    let steps = change["finding"]["steps"].as_array().unwrap();
+    assert!(steps.len() == 1 && steps[0]["text"].as_str().unwrap().contains("do not restart"), "{change}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
+async fn nospace_that_returns_after_a_recovery_has_its_cause_as_the_first_step() {
+    let options = SandboxOptions { members: 1, quota: Some(Bytes(16 << 20)), ..SandboxOptions::default() };
+    let cluster = TestCluster::start(options).await;
+    let job = JobHost::new(cluster.endpoints_text());
+    for expected in [0, 1] {
+        fill(&cluster, 3, 40, 512);
+        let report = json(&job.expect_exit(2, &["diagnose", "--for", "3s", "-o", "json"]).await);
+        let alarm =
+            report["findings"].as_array().unwrap().iter().find(|f| f["name"] == "alarm_nospace").unwrap();
+        let recover = job.printed_command("recover nospace");
+        let position = alarm["steps"].as_array().unwrap().iter().position(|step| step["command"] == recover);
+        assert_eq!(position, Some(expected), "{alarm}");
+        job.expect_exit(0, &["recover", "nospace", "--yes", "--keep", "1", "--no-snapshot"]).await;
+        cluster.etcdctl(&["put", "it", "writes"]);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

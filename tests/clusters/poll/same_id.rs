@@ -159,7 +159,7 @@ fn dashboard_does_not_count_or_remove_snapshots_of_another_cluster_with_the_same
     let west = start(&runtime, NEWEST);
     west.etcdctl(&["put", "site", "west"]);
     let mut p = Pty::with_env(120, 40, &["--endpoints", &west.endpoints_text()], &host.env());
-    p.wait("last snapshot: none");
+    p.wait("last snapshot: none known");
     p.keys("6");
     p.wait("other cluster");
     // Keep only the last one.

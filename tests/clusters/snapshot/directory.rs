@@ -285,12 +285,17 @@ fn snapshot_in_another_directory_counts_while_its_file_exists() {
     p.wait(", in another directory");
     let renamed = file.with_extension("old");
     std::fs::rename(&file, &renamed).unwrap();
-    p.wait("last snapshot: none");
+    p.wait("last snapshot: none known");
     p.wait("no known snapshot");
     std::fs::rename(&renamed, &file).unwrap();
     p.wait_until("the snapshot", |s| {
         s.contains(", in another directory") && !s.contains("no known snapshot")
     });
+    // The dashboard reads the metadata file too, as `diagnose` does.
+    p.wait("never restored in a drill");
+    let drill = run(&test, &["snapshot", "drill", file.to_str().unwrap()]);
+    assert_eq!(drill.code, 0, "{}", drill.all());
+    p.wait_until("the end of the note", |s| !s.contains("never restored in a drill"));
 }
 
 #[test]

@@ -26,7 +26,11 @@ pub(super) fn add_cluster(out: &mut TextReport, report: &DiagnosisReport<'_>, ex
     }
     match &report.hashes {
         Some(Ok(check)) => {
-            out.row(if check.all_same() { Tone::Quiet } else { Tone::Warning }, "hashes", check.describe());
+            out.row(
+                if check.all_same() { Tone::Quiet } else { check.severity().into() },
+                "hashes",
+                check.describe(),
+            );
         }
         Some(Err(reason)) => out.row(Tone::Warning, "hashes", format!("the hash check failed: {reason}")),
         None => {}

@@ -101,8 +101,7 @@ pub(super) fn run(global: &GlobalArgs, args: &DiagnoseArgs) -> Result<Exit> {
     findings.sort_by_key(|f| Reverse(f.severity));
     let worst = findings.first().filter(|f| f.is_problem());
     let (status, tone) = match worst.map(|f| f.severity) {
-        Some(Severity::Critical) => (PluginStatus::Critical, Tone::Critical),
-        Some(_) => (PluginStatus::Warning, Tone::Warning),
+        Some(severity) => (severity.into(), severity.into()),
         None if is_complete => (PluginStatus::Ok, Tone::Good),
         None => (PluginStatus::Unknown, Tone::Note),
     };

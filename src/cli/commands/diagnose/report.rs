@@ -162,19 +162,16 @@ impl<'k> DiagnosisReport<'k> {
 
     /// An unreachable cluster is critical for a monitoring system, not unknown.
     pub fn exit(&self) -> Exit {
-        let mut worst = self.findings.first().map(|f| f.severity);
-        // If the data could not be compared, the result is unknown, not ok.
-        if self.hashes.as_ref().is_some_and(|h| !h.as_ref().is_ok_and(HashCheck::all_same)) {
-            worst = worst.max(Some(Severity::Warning));
-        }
-        let is_all_out_of_reach = self.view.members.iter().all(|m| m.state == MemberState::OutOfReach);
-        Exit::Plugin(match (worst.max(Some(self.verdict.kind.severity())), self.verdict.kind) {
-            (_, VerdictKind::Unreachable) if is_all_out_of_reach => PluginStatus::Unknown,
-            (Some(Severity::Critical), _) => PluginStatus::Critical,
-            (Some(Severity::Warning), _) => PluginStatus::Warning,
-            (_, VerdictKind::Connecting) => PluginStatus::Unknown,
-            _ => PluginStatus::Ok,
-        })
+        // If the data could not be compared, the result is not ok.
+        let hashes = self.hashes.as_ref().map(|h| h.as_ref().map_or(Severity::Warning, HashCheck::severity));
+        let others = self.findings.first().map(|f| f.severity).into_iter().chain(hashes);
+        let worst = others.fold(self.verdict.kind.severity(), Severity::max);
+        let is_unknown = match self.verdict.kind {
+            VerdictKind::Unreachable => self.view.members.iter().all(|m| m.state == MemberState::OutOfReach),
+            VerdictKind::Connecting => worst == Severity::Note,
+            _ => false,
+        };
+        Exit::Plugin(if is_unknown { PluginStatus::Unknown } else { worst.into() })
     }
 
     pub(super) fn resources_of(&self, m: &MemberView) -> MemberResources {

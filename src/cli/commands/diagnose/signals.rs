@@ -6,7 +6,7 @@ use unicode_width::UnicodeWidthStr;
 use crate::cli::output::{TextReport, Tone, or_dash, table_lines};
 use crate::diagnose::readings::Reading;
 use crate::diagnose::signals::Subject;
-use crate::diagnose::{Finding, Layer, MemberKey, Unit};
+use crate::diagnose::{Finding, MemberKey, Unit};
 use crate::model::text::wrap;
 use crate::model::{ClusterView, Severity};
 
@@ -23,7 +23,7 @@ pub(super) fn add_unusual(
 ) {
     for readings in by_row(view, signals) {
         let mut values = Vec::new();
-        for reading in readings.iter().filter(|r| !findings.iter().any(|f| explains(f, r))) {
+        for reading in readings.iter().filter(|r| !findings.iter().any(|f| r.is_explained_by(f))) {
             let value = match reading.past_peak() {
                 _ if reading.severity().is_some() => reading.format_stated(),
                 Some(peak) => Some(format!("earlier {}", reading.signal.unit.format_quantity(peak))),
@@ -66,21 +66,6 @@ pub(super) fn compare_with_others(signals: &[Reading], f: &Finding) -> Option<St
         text += &format!("; other members {}", measurement.unit.format_quantity(value));
     }
     Some(text)
-}
-
-fn explains(finding: &Finding, reading: &Reading) -> bool {
-    let is_own = |f: &Finding| f.signal.as_ref().is_some_and(|(name, _)| *name == reading.signal.name);
-    if finding.parts().iter().any(is_own) {
-        return true;
-    }
-    let layer = reading.signal.layer;
-    let is_same_problem = finding.layer == Some(layer) && finding.members.contains(&reading.member);
-    let is_effect = match layer {
-        Layer::Network => finding.is_failure(),
-        Layer::Raft | Layer::Requests => finding.is_failure() || finding.layer.is_some(),
-        _ => false,
-    };
-    finding.is_problem() && (is_same_problem || is_effect)
 }
 
 /// Returns the readings of all members for each signal and subject.

@@ -11,7 +11,7 @@ use crate::advice::next_step::Action;
 use crate::cli::args::Cli;
 use crate::cli::output::{StreamStyle, TextReport};
 use crate::dashboard::state::Keymap;
-use crate::diagnose::{Diagnoser, Finding, FindingKind, OutageRole, RuleId, Sources};
+use crate::diagnose::{Diagnoser, Finding, FindingKind, OutageRole, Sources, notices};
 use crate::model::{ClusterEvidence, ConnectionFlags, Severity, Verdict, VerdictKind};
 use crate::recorded_states::{NAMES, STATES, recorded_states, recorded_views};
 use crate::testing::{cluster_without_findings, free_disk, host_usage, with_host, with_names};
@@ -146,14 +146,7 @@ fn stored_reports() {
 }
 
 fn finding(severity: Severity, name: &str) -> Finding {
-    Finding::new(
-        RuleId::QuorumRecovery,
-        None,
-        severity,
-        format!("line-{name}"),
-        harmless!("see step-{name}"),
-        "",
-    )
+    notices::example(severity, format!("line-{name}"), harmless!("see step-{name}"), &[])
 }
 
 /// Returns the lines and steps of [`finding`] in the order of the text.

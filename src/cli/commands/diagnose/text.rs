@@ -5,7 +5,7 @@ use itertools::Itertools;
 use super::findings::FindingsText;
 use super::report::DiagnosisReport;
 use super::{context, signals};
-use crate::cli::first_line::add_first_line;
+use crate::cli::first_line::{add_first_line, rest_of_reason};
 use crate::cli::output::{TextReport, Tone};
 
 impl DiagnosisReport<'_> {
@@ -13,7 +13,7 @@ impl DiagnosisReport<'_> {
     pub(super) fn text(&self, explain: bool, width: Option<u16>) -> TextReport {
         let mut out = TextReport::default();
         let summary = add_first_line(&mut out, &self.name, &self.view, &self.verdict, &self.findings);
-        if explain && !summary.to_string().contains(&self.verdict.reason.to_string()) {
+        if explain && !rest_of_reason(&self.verdict, &self.findings, &summary).is_empty() {
             out.row(Tone::Quiet, "verdict", &self.verdict.reason);
         }
         context::add_cluster(&mut out, self, explain);

@@ -15,13 +15,13 @@ use super::known_snapshot::latest_snapshot;
 use crate::cli::collector::{Collector, HOST_TIMEOUT, Reach};
 use crate::cli::connect::{endpoint_hint, output_format};
 use crate::cli::exit::Exit;
-use crate::cli::first_line::{finding_of_verdict, summary};
+use crate::cli::first_line::summary;
 use crate::cli::output::{TextReport, Tone, is_stdout_closed, print_json};
 use crate::config::{OutputFormat, Settings};
 use crate::dashboard::state::Keymap;
-use crate::diagnose::{Diagnosis, Finding, FindingChange, FindingKey};
+use crate::diagnose::{Diagnosis, Finding, FindingChange, FindingKey, finding_of_verdict};
 use crate::etcd::ConnectionOptions;
-use crate::model::{ClusterEvidence, MemberState, Sentence, VerdictKind, sentence};
+use crate::model::{ClusterEvidence, Sentence, VerdictKind, sentence};
 use crate::ops::SnapshotLister;
 use crate::poll::{HostDemand, PollOptions};
 
@@ -123,11 +123,7 @@ pub(super) async fn watch(
             snapshot = latest_snapshot(settings, &view, &lister).await;
             listed_at = Instant::now();
         }
-        if view.has_member_in(MemberState::Defragmenting) {
-            collector.read_operations().await;
-        }
-        let sources = collector.complete(snapshot.sources());
-        let diagnosis = collector.diagnoser.follow(&view, &sources);
+        let diagnosis = collector.diagnoser.follow(&view, &snapshot.sources());
         let changes = collector.diagnoser.take_changes(&diagnosis.findings, |_| true);
         if format == OutputFormat::Table {
             let mut out = text.follow(&view, &diagnosis, &changes);
@@ -154,7 +150,8 @@ pub(super) async fn watch(
         if views.changed().await.is_err() {
             return Err(eyre!("polling stopped after an internal error"));
         }
-        collector.view = Arc::clone(&views.borrow_and_update());
+        let view = Arc::clone(&views.borrow_and_update());
+        collector.set_view(view).await;
     }
 }
 
@@ -163,6 +160,7 @@ mod tests {
     use super::*;
     use crate::cli::output::StreamStyle;
     use crate::diagnose::{Diagnoser, Sources};
+    use crate::model::MemberState;
     use crate::testing::{cluster_without_findings, with_state};
 
     #[test]

@@ -20,8 +20,8 @@ use crate::etcd::{ConnectionOptions, Dialer, EtcdError};
 use crate::model::cluster::verdict::has_shared_detail;
 use crate::model::units::latency;
 use crate::model::{
-    ClusterEvidence, ClusterView, Endpoint, MemberId, MemberKey, MemberState, MemberView, UntrustedText,
-    Verdict, VerdictKind,
+    ClusterEvidence, ClusterView, Endpoint, MemberId, MemberKey, MemberState, MemberView, Severity,
+    UntrustedText, Verdict, VerdictKind,
 };
 use crate::poll::PollOptions;
 
@@ -126,11 +126,14 @@ impl MemberHealth {
         self.healthy || self.state == MemberState::Defragmenting
     }
 
-    const fn describe(&self) -> (&'static str, Tone) {
+    fn describe(&self) -> (&'static str, Tone) {
         match self {
             Self { healthy: true, .. } => ("healthy", Tone::Good),
             Self { is_exempt: true, .. } => ("unknown", Tone::Quiet),
-            Self { state: MemberState::Defragmenting, .. } => (self.state.label(), Tone::Warning),
+            Self { state: MemberState::Defragmenting, .. } => {
+                (self.state.label(), self.state.severity().into())
+            }
+            _ if self.state.has_failed() => ("unhealthy", self.state.severity().into()),
             _ => ("unhealthy", Tone::Critical),
         }
     }
@@ -185,11 +188,8 @@ impl Health {
         if !has_working_voter {
             return PluginStatus::Critical;
         }
-        match verdict {
-            VerdictKind::Healthy if members.iter().all(|m| m.is_working() || m.is_exempt) => PluginStatus::Ok,
-            VerdictKind::Healthy | VerdictKind::Warning | VerdictKind::Degraded => PluginStatus::Warning,
-            _ => PluginStatus::Critical,
-        }
+        let has_failed_read = members.iter().any(|m| !m.is_working() && !m.is_exempt);
+        verdict.severity().max(if has_failed_read { Severity::Warning } else { Severity::Note }).into()
     }
 
     fn format_table(&self, name: &str, width: Option<u16>) -> TextReport {

@@ -188,9 +188,8 @@ fn member_row(m: &MemberView, is_piped: bool) -> Vec<String> {
 fn state_tone(state: MemberState) -> Option<Tone> {
     match state {
         MemberState::OutOfReach | MemberState::Connecting => Some(Tone::Quiet),
-        MemberState::Slow | MemberState::Defragmenting | MemberState::Unstarted => Some(Tone::Warning),
-        _ if state.is_healthy() => None,
-        _ => Some(Tone::Critical),
+        MemberState::Ok => None,
+        _ => Some(state.severity().into()),
     }
 }
 
@@ -244,6 +243,12 @@ mod tests {
         let narrow = format(&view, Some(80));
         assert!(narrow.lines().all(|line| line.width() <= 80) && narrow.contains("RAFT INDEX"), "{narrow}");
         insta::assert_snapshot!([narrow, format(&view, None), format(&healthy(3), Some(80))].join("\n"));
+    }
+
+    #[test]
+    fn starting_and_removed_members_are_warnings() {
+        let tones = [MemberState::Starting, MemberState::Removed, MemberState::Refused].map(state_tone);
+        assert!(matches!(tones, [Some(Tone::Warning), Some(Tone::Warning), Some(Tone::Critical)]));
     }
 
     #[test]

@@ -75,18 +75,10 @@ pub fn run(global: &GlobalArgs, args: &UpgradeCheckArgs) -> Result<Exit> {
 }
 
 impl UpgradeReport {
-    const fn status(&self) -> PluginStatus {
-        if matches!(self.severity, Some(Severity::Critical)) {
-            return PluginStatus::Critical;
-        }
+    fn status(&self) -> PluginStatus {
+        let worst = self.severity.unwrap_or(Severity::Note);
         // A script that accepts warnings must not accept a check that could have been critical.
-        if !self.complete {
-            return PluginStatus::Unknown;
-        }
-        match self.severity {
-            Some(Severity::Warning) => PluginStatus::Warning,
-            _ => PluginStatus::Ok,
-        }
+        if self.complete || worst == Severity::Critical { worst.into() } else { PluginStatus::Unknown }
     }
 
     fn text(&self) -> TextReport {

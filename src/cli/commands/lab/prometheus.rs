@@ -6,12 +6,11 @@ use color_eyre::Result;
 use itertools::Itertools;
 
 use super::options::LabArgs;
-use crate::advice::change::harmless;
-use crate::diagnose::{Finding, RuleId};
+use crate::diagnose::{Finding, notices};
 use crate::etcd::ConnectionOptions;
 use crate::lab::{LabPrometheus, find_tool};
+use crate::model::Endpoint;
 use crate::model::text::shell_quoted;
-use crate::model::{Endpoint, Severity};
 
 pub(super) struct PrometheusOfLab {
     server: LabPrometheus,
@@ -66,14 +65,6 @@ impl PrometheusOfLab {
 
     /// The dashboard hides the terminal, so a note has the commands.
     pub(super) fn notice(&self) -> Finding {
-        let line = format!("Prometheus scrapes this lab at {}", self.server.url());
-        let meaning = "Break the lab, and then run these commands in another terminal. They also show what \
-            happened before you ran them.";
-        let next = harmless!("see the past with {} (e shows more)", &self.commands[2].1);
-        let lines =
-            self.commands.iter().flat_map(|(purpose, command)| [format!("{purpose}:"), command.clone()]);
-        let mut notice = Finding::new(RuleId::Prometheus, None, Severity::Note, line, next, meaning);
-        notice.extend_evidence(lines);
-        notice
+        notices::prometheus_of_lab(self.server.url(), &self.commands[2].1, &self.commands)
     }
 }

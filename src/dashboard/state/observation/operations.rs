@@ -1,8 +1,6 @@
 //! The operations of the cluster: the running one, the journal, the cluster lock, and what follows an
 //! operation.
 
-use std::time::Duration;
-
 use jiff::Timestamp;
 
 use crate::dashboard::state::screen::Screen;
@@ -38,12 +36,6 @@ pub struct OperationFollowUp {
     pub is_read: bool,
     /// Critical findings that are not new since the end of the operation.
     pub known_findings: Vec<FindingKey>,
-    /// A recovery from NOSPACE ended at this time. It is watched for some minutes.
-    pub recovered_at: Option<Timestamp>,
-    /// The alarm was gone after the recovery.
-    pub was_disarmed: bool,
-    /// NOSPACE was raised again this long after a recovery, and is still raised.
-    pub alarm_returned_after: Option<Duration>,
     /// A recovery would run this plan now. It is `None` without NOSPACE.
     pub recovery_plan: Option<Box<Plan>>,
 }

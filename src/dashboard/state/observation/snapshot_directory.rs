@@ -5,12 +5,8 @@ use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 
-use crate::diagnose::LatestSnapshot;
-use crate::model::units::time_between;
-use crate::model::{Bytes, ClusterId, Revision};
-use crate::snapshot::{
-    DirectoryError, DirectoryListing, DirectorySpace, FileStamp, SavedSnapshot, last_drill, newest,
-};
+use crate::model::{Bytes, ClusterId};
+use crate::snapshot::{DirectoryError, DirectoryListing, DirectorySpace, FileStamp, SavedSnapshot};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifyResult {
@@ -54,34 +50,18 @@ impl SnapshotDirectory {
             .filter(|result| (result.size, result.stamp) == (saved.size, saved.stamp))
     }
 
+    /// Returns whether [`Self::verify_result`] is without a damage.
+    pub(crate) fn is_valid(&self, saved: &SavedSnapshot) -> Option<bool> {
+        Some(self.verify_result(saved)?.damages.is_empty())
+    }
+
     /// Returns whether the snapshot was verified, when it was saved or later, without a damage.
     pub(crate) fn is_verified(&self, saved: &SavedSnapshot) -> bool {
-        match self.verify_result(saved) {
-            Some(result) => result.damages.is_empty(),
-            None => saved.is_verified() && !saved.is_modified,
-        }
+        self.is_valid(saved).unwrap_or_else(|| saved.is_still_verified())
     }
 
-    pub fn newest(&self, cluster: ClusterId) -> Option<&SavedSnapshot> {
-        newest(self.saved(), cluster)
-    }
-
-    /// Returns the revision of the newest snapshot, if that was verified.
-    pub(crate) fn verified_revision(&self, cluster: ClusterId) -> Option<Revision> {
-        Some(self.newest(cluster).filter(|saved| self.is_verified(saved))?.metadata.as_ref()?.revision)
-    }
-
-    pub fn backup(&self, cluster: ClusterId, now: Timestamp) -> LatestSnapshot {
-        let Some(Ok(_)) = &self.listing else { return LatestSnapshot::Unknown };
-        let Some(newest) = self.newest(cluster) else { return LatestSnapshot::None };
-        let age = time_between(newest.taken_at, now);
-        if newest.metadata.is_none()
-            && self.verify_result(newest).is_none_or(|result| result.damages.is_empty())
-        {
-            return LatestSnapshot::AgeOnly { age };
-        }
-        let drill_age = last_drill(self.saved(), cluster).map(|at| time_between(at, now));
-        LatestSnapshot::Taken { age, verified: self.is_verified(newest), drill_age }
+    pub(crate) fn has_file(&self, path: &Path) -> bool {
+        self.saved().iter().any(|saved| saved.path == path)
     }
 
     pub(crate) fn of_cluster(&self, id: Option<ClusterId>) -> impl Iterator<Item = &SavedSnapshot> {

@@ -4,12 +4,10 @@
 use std::time::Duration;
 
 use crate::dashboard::state::{ActionId, Observation};
+use crate::diagnose::signals::thresholds::{IN_USE_WARNING, to_share};
 use crate::model::{ClusterView, MemberState, MemberView};
 use crate::ops::journal::OperationOutcome;
 use crate::ops::plan::PlanRequest;
-
-/// A db with a smaller share of free pages counts as defragmented.
-const MAX_FREE_SHARE: f64 = 0.5;
 
 /// How far the user is in the demo.
 #[derive(Clone, Copy, Debug)]
@@ -61,10 +59,9 @@ impl DemoGuide {
 }
 
 fn is_defragmented(view: &ClusterView) -> bool {
-    view.members.iter().all(|m| free_share(m).is_some_and(|share| share < MAX_FREE_SHARE))
+    view.members.iter().all(|m| share_in_use(m).is_some_and(|share| share > to_share(IN_USE_WARNING)))
 }
 
-fn free_share(member: &MemberView) -> Option<f64> {
-    let status = member.status.as_ref()?;
-    Some(status.reclaimable()?.share_of(status.db_size?))
+fn share_in_use(member: &MemberView) -> Option<f64> {
+    Some(member.in_use()?.share_of(member.db_size()?))
 }

@@ -46,7 +46,7 @@ pub(super) fn perform(state: &mut State, id: ActionId) {
         ActionId::Open => navigation::open(state),
         ActionId::ReadSizes => keys::toggle_sizes(state),
         ActionId::Delete => delete::request_selected(state),
-        ActionId::Verify => snapshot_directory::verify(state),
+        ActionId::Verify => snapshot_directory::verify(state, None),
         ActionId::Prune => snapshot_directory::prune(state),
         ActionId::Back => back(state),
         ActionId::Filter => {

@@ -2,12 +2,10 @@
 //! problem.
 
 use super::fleet;
-use crate::advice::change::harmless;
-use crate::advice::next_step::Means;
 use crate::dashboard::state::message::{PastObservation, PrometheusEvent};
 use crate::dashboard::state::panes::fleet::PrometheusStatus;
 use crate::dashboard::state::{DashboardMode, Effect, State};
-use crate::diagnose::{Finding, RuleId};
+use crate::diagnose::{RuleId, notices};
 use crate::model::Severity;
 use crate::model::cluster::event::EventKind;
 
@@ -21,7 +19,7 @@ pub(super) fn on_event(state: &mut State, event: PrometheusEvent) {
                 fleet.prometheus = Some(PrometheusStatus::Failed(line));
                 return;
             }
-            if !state.session.notices.contains(&notice(&line)) {
+            if !state.session.notices.contains(&notices::prometheus(&line)) {
                 state.announce(Severity::Warning, EventKind::Finding, line.clone());
             }
             set_notices(state, &[line]);
@@ -38,17 +36,10 @@ pub(super) fn on_event(state: &mut State, event: PrometheusEvent) {
     }
 }
 
-pub(super) fn notice(line: &str) -> Finding {
-    let next = harmless!("check the settings").by(Means::Etcdtop("config show".into()));
-    let meaning = "Prometheus supplies the time before the start of etcdtop. Live values and operations do \
-        not need it.";
-    Finding::new(RuleId::Prometheus, None, Severity::Note, line, next, meaning)
-}
-
 fn set_notices(state: &mut State, lines: &[String]) {
     for findings in [&mut state.session.notices, &mut state.shown.findings] {
         findings.retain(|finding| finding.key.rule != RuleId::Prometheus);
-        findings.extend(lines.iter().map(|line| notice(line)));
+        findings.extend(lines.iter().map(|line| notices::prometheus(line)));
     }
 }
 

@@ -9,13 +9,12 @@ use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 
-use super::{prometheus, view};
-use crate::advice::change::Change;
+use super::view;
 use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo};
 use crate::dashboard::state::message::{RecordingEvent, SnapshotTask};
 use crate::dashboard::state::panes::replay::{Replay, ReplayMarker};
 use crate::dashboard::state::{ActionId, DashboardMode, Effect, Keymap, Observation, State};
-use crate::diagnose::{Finding, RuleId};
+use crate::diagnose::notices;
 use crate::model::cluster::event::EventKind;
 use crate::model::keys::{KeyGroup, KeyReport};
 use crate::model::units::{quantity, time_between};
@@ -52,22 +51,14 @@ pub fn new_state(
 }
 
 /// Applies the settings from the start of the recording, and notices about the file.
-pub(crate) fn apply_settings(state: &mut State, meta: &RecordingMeta, notices: Vec<String>) {
+pub(crate) fn apply_settings(state: &mut State, meta: &RecordingMeta, lines: Vec<String>) {
     state.session.snapshot_path.clone_from(&meta.snapshots);
     state.session.proof_key.clone_from(&meta.proof_key);
     for line in &meta.notices {
         state.add_notice(line);
     }
-    for line in notices {
-        if meta.prometheus.is_some() {
-            state.session.notices.push(prometheus::notice(&line));
-            continue;
-        }
-        let meaning = "etcdtop replays the valid part of the recording. Lost data is shown as a gap.";
-        let next = Change::new("replay that one").only_if("if you have another copy of the file");
-        let notice = Finding::new(RuleId::Recording, None, Severity::Note, line, next, meaning);
-        state.session.notices.push(notice);
-    }
+    let notice = if meta.prometheus.is_some() { notices::prometheus } else { notices::damaged_recording };
+    state.session.notices.extend(lines.into_iter().map(|line| notice(&line)));
     state.shown.findings.clone_from(&state.session.notices);
 }
 
@@ -399,10 +390,7 @@ pub(super) fn on_recording_event(state: &mut State, event: RecordingEvent) {
         RecordingEvent::Failed(path, reason) => {
             state.recording = None;
             let line = format!("the recording ended: {} cannot be written: {reason}", path.display());
-            let meaning =
-                "The recording is valid up to that time. The dashboard and a running operation continue.";
-            let next = Change::new("free disk space, then start a new recording").measured();
-            let notice = Finding::new(RuleId::Recording, None, Severity::Note, line.clone(), next, meaning);
+            let notice = notices::failed_recording(&line);
             for findings in [&mut state.session.notices, &mut state.shown.findings] {
                 findings.retain(|n| n.key != notice.key);
                 findings.push(notice.clone());

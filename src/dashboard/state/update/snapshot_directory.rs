@@ -26,12 +26,13 @@ pub(super) fn close(state: &mut State) -> bool {
     state.screen == Screen::Snapshots && state.opened_snapshot.take().is_some()
 }
 
-pub(super) fn verify(state: &mut State) {
+/// Without a `file`, it verifies the selected snapshot.
+pub(super) fn verify(state: &mut State, file: Option<PathBuf>) {
     if let Some((path, _)) = &state.shown.snapshots.verifying {
         let name = name_of(path);
         return state.show_error(format!("{name} is being verified: one at a time"));
     }
-    let Some(path) = state.selected_snapshot().map(|s| s.path.clone()) else { return };
+    let Some(path) = file.or_else(|| Some(state.selected_snapshot()?.path.clone())) else { return };
     state.shown.snapshots.verifying = Some((path.clone(), state.shown.data_time));
     state.show_message(format!("verifying every byte of {}", name_of(&path)));
     state.effects.push(Effect::Snapshots(SnapshotTask::Verify(path)));

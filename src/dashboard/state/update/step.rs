@@ -56,15 +56,15 @@ fn show_log(state: &mut State) {
     list::clear_filter(state);
 }
 
-/// The dashboard advises a verification only for the newest file of its snapshot directory.
 fn verify_newest_snapshot(state: &mut State) {
-    let Some(cluster) = state.shown.view.cluster_id else { return };
-    let Some(path) = state.shown.snapshots.newest(cluster).map(|saved| saved.path.clone()) else { return };
-    navigation::show(state, Screen::Snapshots);
-    snapshot_directory::close(state);
-    list::clear_filter(state);
-    state.lists.selected.insert(ListId::Snapshots, RowKey::Snapshot(path));
-    snapshot_directory::verify(state);
+    let Some(path) = state.shown.newest_snapshot().map(|saved| saved.path.clone()) else { return };
+    if state.shown.snapshots.has_file(&path) {
+        navigation::show(state, Screen::Snapshots);
+        snapshot_directory::close(state);
+        list::clear_filter(state);
+        state.lists.selected.insert(ListId::Snapshots, RowKey::Snapshot(path.clone()));
+    }
+    snapshot_directory::verify(state, Some(path));
 }
 
 /// Lets the member that the user has just selected win over the one that the header advises.

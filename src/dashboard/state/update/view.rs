@@ -1,29 +1,21 @@
 //! Handles a new cluster view: values, findings, verdict and timeline events.
 
 pub(super) mod interrupted;
-pub(super) mod maintenance;
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::SignedDuration;
 
 use super::{follow_up, list};
-use crate::advice::change::Change;
 use crate::dashboard::state::State;
-use crate::diagnose::signals::names;
-use crate::diagnose::{
-    self, Diagnosis, Finding, FindingChange, FindingKey, LatestSnapshot, Layer, LifeStage, MemberKey, RuleId,
-    Sources,
-};
-use crate::model::cluster::event::{EventKind, diff_views, starts_with_reason};
+use crate::diagnose::{self, Diagnosis, Finding, LatestSnapshot, Sources, notices};
+use crate::model::cluster::event::EventKind;
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
-use crate::model::units::{age, time_between};
-use crate::model::{
-    ClusterEvidence, ClusterId, ClusterView, Event, MemberState, Sentence, Severity, UntrustedText, sentence,
-};
-use crate::ops::{context_of, restore_candidates};
+use crate::model::units::age;
+use crate::model::{ClusterEvidence, Event, Severity, sentence};
+use crate::ops::journal::evidence::operation_evidence;
+use crate::ops::{KnownSnapshot, context_of, restore_candidates};
 
 pub(super) const MAX_EVENTS: usize = 1_000;
 
@@ -42,7 +34,6 @@ pub(super) fn on_clock_set(state: &mut State, by: SignedDuration) {
     if let Some(operation) = &mut state.shown.operations.operation {
         operation.set_clock(by);
     }
-    follow_up::on_clock_set(state, by);
     let direction = if by.is_positive() { "ahead" } else { "back" };
     let line = sentence!("the clock of this host was set {} {direction}", age(by.unsigned_abs()));
     let at = state.shown.data_time;
@@ -58,7 +49,12 @@ pub(super) fn on_view(state: &mut State, mut evidence: Arc<ClusterEvidence>) {
         state.set_wall_time(evidence.at);
     }
     let evidence = state.shown.history().correct_since(evidence);
-    let evidence = maintenance::explain_states(&mut state.shown, evidence);
+    let known = &state.shown.operations;
+    let other = known.elsewhere();
+    let before = &state.shown.view;
+    let operations =
+        operation_evidence(&known.history, other.as_ref(), known.operation.as_ref(), &evidence, before.at);
+    let evidence = state.shown.diagnoser.add_operations(&operations, before, evidence);
     state.shown.display_time = evidence.at;
 
     state.shown.track_largest_db(&evidence);
@@ -66,48 +62,17 @@ pub(super) fn on_view(state: &mut State, mut evidence: Arc<ClusterEvidence>) {
 
     let diagnosis = diagnose_view(state, &evidence);
     state.shown.ended_findings = diagnosis.just_ended(evidence.at);
-    let Diagnosis { verdict, reasons, findings, signals, .. } = diagnosis;
-    state.shown.readings = signals;
     state.shown.defragmentations = state.shown.history().defragmentations.list(&evidence);
     state.shown.time_to_quota = diagnose::history::forecast::time_to_quota(&evidence, state.shown.history());
     // The first view after a gap shows what has changed during the gap.
     let before = state.shown.before_gap.take().unwrap_or_else(|| Arc::clone(&state.shown.view));
     state.shown.before_gap = if evidence.is_gap() { Some(Arc::clone(&before)) } else { None };
-    let mut events = diff_views(&before, &evidence, (&state.shown.verdict, &verdict));
-    let has_reason = starts_with_reason(&events, &verdict);
-    let mut ends = Vec::new();
-    for (change, f) in state.shown.diagnoser.take_changes(&findings, needs_event) {
-        match change {
-            FindingChange::Over if f.life.stage == LifeStage::Ended => {
-                ends.push(finding_event(&evidence, &f.key, Severity::Note, sentence!("ended: {}", f.line())));
-            }
-            // Findings of the first view are not new.
-            FindingChange::Found if before.member_count() == 0 => {}
-            // The event of the verdict already has its line.
-            FindingChange::Found if has_reason && reasons.contains(&f.key) => {
-                events[0].member = f.key.member;
-                events[0].severity = events[0].severity.max(f.severity);
-            }
-            FindingChange::Found => events.push(finding_event(&evidence, &f.key, f.severity, f.line())),
-            _ => {}
-        }
-        if let Some(culprit) = f.culprit()
-            && change != FindingChange::Over
-            && !has_known_culprit(&f, &state.shown.findings)
-        {
-            events.push(finding_event(&evidence, &f.key, Severity::Note, culprit.line.clone()));
-        }
-    }
-    events.retain(|event| !is_explained_slowness(event, &before, &evidence, &findings));
-    for event in maintenance::defragmentation_events(&state.shown, &evidence) {
+    let old = (&*before, &state.shown.verdict, state.shown.findings.as_slice());
+    for event in state.shown.diagnoser.take_events(old, &evidence, &diagnosis) {
         add_event(state, event);
     }
-    for mut event in ends.into_iter().chain(events) {
-        if maintenance::is_caused_by_operation(&state.shown, &evidence, &event) {
-            event.severity = Severity::Note;
-        }
-        add_event(state, event);
-    }
+    let Diagnosis { verdict, findings, signals, .. } = diagnosis;
+    state.shown.readings = signals;
     for id in evidence.members.iter().filter_map(|m| m.id) {
         if let Some(ping) = state.shown.history().ping(id) {
             let shown = state.shown.pings.entry(id).or_insert(ping);
@@ -122,7 +87,7 @@ pub(super) fn on_view(state: &mut State, mut evidence: Arc<ClusterEvidence>) {
     // Notes come after all other findings.
     state.shown.findings = findings;
     state.shown.findings.extend(state.session.notices.iter().cloned());
-    state.shown.findings.extend(state.shown.view.hung_mounts.iter().map(hung_mount_note));
+    state.shown.findings.extend(state.shown.view.hung_mounts.iter().map(notices::hung_mount));
     interrupted::update_finding(state);
     let known = std::mem::take(&mut state.shown.findings_since);
     for Finding { key, .. } in &state.shown.findings {
@@ -134,68 +99,23 @@ pub(super) fn on_view(state: &mut State, mut evidence: Arc<ClusterEvidence>) {
     follow_up::on_view(state);
 }
 
-/// Returns whether the event is a change between ok and slow, of a member whose delays have a finding.
-/// Such a member changes with almost every poll. The finding has the events for the start and the end.
-fn is_explained_slowness(
-    event: &Event,
-    before: &ClusterView,
-    now: &ClusterView,
-    findings: &[Finding],
-) -> bool {
-    let Some((old, new)) = event.member.and_then(|id| before.member(id).zip(now.member(id))) else {
-        return false;
-    };
-    let explains_delays = |f: &Finding| {
-        let is_about_delays = f.layer.is_some_and(|layer| layer < Layer::Raft)
-            || f.signal.as_ref().is_some_and(|(name, _)| *name == names::RESPONSE_TIME);
-        is_about_delays && f.is_problem() && f.members.contains(&MemberKey::of(new))
-    };
-    event.kind == EventKind::Member
-        && [old, new].iter().all(|m| matches!(m.state, MemberState::Ok | MemberState::Slow))
-        && findings.iter().flat_map(Finding::parts).any(explains_delays)
-}
-
-fn hung_mount_note(hung: &UntrustedText) -> Finding {
-    let meaning =
-        "etcdtop skips the files on this mount. They can be files of etcd, snapshots or the journal.";
-    let next = Change::new("repair the mount, or unmount it").only_if("if it still does not respond");
-    Finding::new(RuleId::Settings, None, Severity::Note, hung.to_string(), next, meaning)
-}
-
 fn diagnose_view(state: &mut State, evidence: &ClusterEvidence) -> Diagnosis {
-    let snapshots = &state.shown.snapshots;
-    // `diagnose` also looks in the directory of the last snapshot in the journal, which may have a newer one.
-    let last_file = state.shown.operations.history.last_snapshot_file.as_deref();
-    let is_complete = last_file.is_none_or(|file| file.parent() == Some(&state.session.snapshot_path));
-    let lost = evidence
-        .lost_cluster()
-        .filter(|lost| is_complete && evidence.cluster_id.is_none_or(|id| id == *lost));
-    let candidates = match lost {
-        Some(lost) => {
-            restore_candidates(snapshots.saved(), lost, context_of(evidence), evidence.alarming_change())
-        }
-        None => Vec::new(),
-    };
-    let intact = if evidence.lost_cluster().is_none() { evidence.cluster_id } else { None };
+    let snapshot = known_snapshot(state, evidence);
     let demo = state.session.demo;
-    // The guide of the demo asks for the snapshot last.
-    let (backup, backup_file) = match intact {
-        Some(cluster) if demo.is_none() => backup_evidence(state, cluster, evidence),
-        _ => (LatestSnapshot::Unknown, None),
-    };
-    let sources = Sources {
-        backup,
+    let mut sources = Sources {
         compacts_first: demo.is_some_and(|guide| guide.asks_for_compaction()),
-        backup_file: backup_file.as_deref(),
-        restore_candidates: &candidates,
-        backup_revision: evidence.cluster_id.and_then(|cluster| snapshots.verified_revision(cluster)),
         hashes: state.shown.hashes.as_ref(),
         key_sizes: state.shown.keys.sizes.as_deref(),
         writes: state.shown.keys.writes.as_deref(),
-        defragmented_by_us: maintenance::defragmented_member(&state.shown, evidence),
         is_lab: state.session.lab,
-        ..Sources::default()
+        ..snapshot.sources()
     };
+    // The Snapshots screen shows its own files, so a finding need not name them.
+    sources.backup_file.take_if(|file| state.shown.snapshots.has_file(file));
+    // The guide of the demo asks for the snapshot last.
+    if demo.is_some() {
+        sources.backup = LatestSnapshot::Unknown;
+    }
     let mut diagnosis = state.shown.diagnoser.follow(evidence, &sources);
     // No lesson is about this advice, and an incident has its own steps.
     if state.session.lab || state.shown.coach.is_some() || diagnosis.verdict.kind.is_incident() {
@@ -204,18 +124,23 @@ fn diagnose_view(state: &mut State, evidence: &ClusterEvidence) -> Diagnosis {
     diagnosis
 }
 
-/// Returns the latest snapshot for the rules, and its file if that is not in the snapshot directory.
-fn backup_evidence(
-    state: &State,
-    cluster: ClusterId,
-    view: &ClusterView,
-) -> (LatestSnapshot, Option<PathBuf>) {
-    match state.last_snapshot_elsewhere(cluster) {
-        Some((taken_at, file)) => {
-            (LatestSnapshot::AgeOnly { age: time_between(taken_at, view.at) }, Some(file.to_owned()))
-        }
-        None => (state.shown.snapshots.backup(cluster, view.at), None),
+fn known_snapshot(state: &State, evidence: &ClusterEvidence) -> KnownSnapshot {
+    let snapshots = &state.shown.snapshots;
+    let journal = &state.shown.operations.history;
+    let Some(Ok(_)) = &snapshots.listing else { return KnownSnapshot::default() };
+    let Some(lost) = evidence.lost_cluster() else {
+        return KnownSnapshot::find(journal, snapshots.saved(), evidence, |saved| snapshots.is_valid(saved));
+    };
+    let directory = &state.session.snapshot_path;
+    // The newest snapshot may be in a directory that was not read. The journal is that of the polled cluster.
+    let is_unread = journal.snapshots_elsewhere.is_empty()
+        && journal.last_snapshot_file.as_ref().is_some_and(|file| file.parent() != Some(directory));
+    if is_unread || evidence.cluster_id.is_some_and(|id| id != lost) {
+        return KnownSnapshot::default();
     }
+    let saved = [snapshots.saved(), &journal.snapshots_elsewhere].concat();
+    let change = evidence.alarming_change();
+    KnownSnapshot::for_restore(restore_candidates(&saved, lost, context_of(evidence), change))
 }
 
 pub(super) fn on_hash_check(state: &mut State, mut check: HashCheck) {
@@ -236,23 +161,6 @@ fn has_difference(check: &HashCheck) -> bool {
     matches!(check.agreement(), HashCheckResult::Differ { .. })
 }
 
-const fn finding_event(view: &ClusterView, key: &FindingKey, severity: Severity, line: Sentence) -> Event {
-    Event { at: view.at, severity, kind: EventKind::Finding, member: key.member, line }
-}
-
-/// Returns whether the start and the end of a finding belong in the timeline.
-fn needs_event(f: &Finding) -> bool {
-    f.is_problem() && !f.is_single_defragmentation() && !f.rule().has_own_event
-}
-
-/// A slow disk starts as a stall, whose event has named the culprit already.
-fn has_known_culprit(finding: &Finding, earlier: &[Finding]) -> bool {
-    let label = finding.culprit().map(|culprit| &culprit.label);
-    let mut absorbed =
-        earlier.iter().filter(|old| finding.effects().iter().any(|effect| effect.key == old.key));
-    absorbed.any(|old| old.culprit().map(|culprit| &culprit.label) == label)
-}
-
 /// Returns whether a round trip changed enough for the screen: by 5 ms, or by half and 0.3 ms.
 fn has_moved(shown: Duration, now: Duration) -> bool {
     let apart = shown.abs_diff(now);
@@ -271,3 +179,6 @@ fn add_event(state: &mut State, event: Event) {
         state.shown.past_event_count = state.shown.past_event_count.saturating_sub(dropped);
     }
 }
+
+#[cfg(test)]
+mod tests;

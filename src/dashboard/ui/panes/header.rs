@@ -14,7 +14,6 @@
 use std::time::Duration;
 
 use itertools::Itertools;
-use jiff::Timestamp;
 use ratatui::layout::Constraint::{Fill, Length};
 use ratatui::layout::{Layout, Margin, Rect};
 
@@ -257,22 +256,20 @@ fn cluster_values(state: &State) -> [StyledLine; 4] {
 
 /// Returns a text such as `last snapshot: 6 h ago, verified`. The result is `None` if unknown.
 fn describe_last_snapshot(state: &State) -> Option<String> {
-    let cluster = state.shown.view.cluster_id?;
     let snapshots = &state.shown.snapshots;
-    let Some(Ok(_)) = &snapshots.listing else { return None };
-    if let Some((taken_at, _)) = state.last_snapshot_elsewhere(cluster) {
-        return Some(snapshot_line(state, taken_at, "in another directory"));
-    }
-    let Some(newest) = snapshots.newest(cluster) else { return Some("last snapshot: none".into()) };
-    let detail = if snapshots.is_verified(newest) { "verified" } else { "not verified" };
-    Some(snapshot_line(state, newest.taken_at, detail))
-}
-
-fn snapshot_line(state: &State, taken_at: Timestamp, detail: &str) -> String {
-    let old = state.shown.time_since(taken_at);
+    let (Some(_), Some(Ok(_))) = (state.shown.view.cluster_id, &snapshots.listing) else { return None };
+    let Some(newest) = state.shown.newest_snapshot() else { return Some("last snapshot: none known".into()) };
+    let detail = if !snapshots.has_file(&newest.path) {
+        "in another directory"
+    } else if snapshots.is_verified(newest) {
+        "verified"
+    } else {
+        "not verified"
+    };
+    let old = state.shown.time_since(newest.taken_at);
     // The age has no seconds, because this row is always visible.
     let when = if old < Duration::from_secs(60) { "just now".into() } else { format!("{} ago", age(old)) };
-    format!("last snapshot: {when}, {detail}")
+    Some(format!("last snapshot: {when}, {detail}"))
 }
 
 /// Returns a text such as `polled 15 s ago, every 1 min`. It leaves out a small age, and the default interval.

@@ -1,7 +1,7 @@
 //! A column for each member, in a table of signals or calls.
 
 use crate::dashboard::state::State;
-use crate::dashboard::ui::style::{CRITICAL, CURSOR, LEADER, Mark};
+use crate::dashboard::ui::style::{CURSOR, LEADER, Mark};
 use crate::dashboard::ui::text::keys::key;
 use crate::dashboard::ui::text::lines::{StyledLine, muted, spans, styled};
 use crate::dashboard::ui::text::names::{name, names_width};
@@ -42,7 +42,8 @@ pub fn member_columns<'a, R: 'a>(
 
 fn mark(m: &MemberView) -> Option<StyledLine> {
     if m.state.has_failed() && !m.state.is_responding() {
-        return Some(styled(format!(" {}", Mark::Critical.symbol()), CRITICAL));
+        let mark = Mark::from(m.state);
+        return Some(styled(format!(" {}", mark.symbol()), mark.style()));
     }
     if m.role == Role::Leader {
         return Some(key(format!(" {LEADER}")));

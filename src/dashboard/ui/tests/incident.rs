@@ -139,7 +139,7 @@ fn footer_has_the_keys_that_help_now() {
 fn advice_to_save_a_snapshot_ends_when_one_has_the_current_revision() {
     let mut s = state(&[quorum_lost()]);
     s.shown.snapshots.listing = Some(Ok(listing()));
-    let saved = s.shown.snapshots.newest(healthy(3).cluster_id.unwrap()).unwrap();
+    let saved = s.shown.newest_snapshot().unwrap();
     let revision = saved.metadata.as_ref().unwrap().revision;
     for (current, next) in
         [(Revision(revision.0 + 1), "next  press s: save"), (revision, "next  do not restart")]

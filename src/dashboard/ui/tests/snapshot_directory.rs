@@ -1,6 +1,7 @@
 //! The Snapshots screen, at every size.
 
 use super::*;
+use crate::advice::next_step::Action;
 use crate::dashboard::state::Effect;
 use crate::dashboard::state::dashboard_state::SymbolSet;
 use crate::dashboard::state::message::SnapshotTask;
@@ -113,13 +114,17 @@ fn snapshot_that_was_modified_after_its_verification_is_not_shown_as_verified() 
     assert!(screen.contains("changed after it was verified") && !screen.contains('✓'), "{screen}");
 }
 
+fn saved_elsewhere(taken_at: jiff::Timestamp) -> crate::snapshot::SavedSnapshot {
+    let path = "/backups/new.db".into();
+    crate::snapshot::SavedSnapshot { path, taken_at, ..crate::testing::listing().snapshots.remove(0) }
+}
+
 #[test]
 fn header_counts_a_snapshot_in_another_directory() {
     let mut s = state(&[crate::testing::cluster_without_findings(3)]);
     s.shown.snapshots.listing = Some(Ok(crate::snapshot::DirectoryListing::default()));
-    assert!(text(&mut s, 120, 40).contains("last snapshot: none"));
-    s.shown.operations.history.last_snapshot = Some(s.shown.view.at);
-    s.shown.operations.history.last_snapshot_file = Some("/backups/new.db".into());
+    assert!(text(&mut s, 120, 40).contains("last snapshot: none known"));
+    s.shown.operations.history.snapshots_elsewhere = vec![saved_elsewhere(s.shown.view.at)];
     let screen = text(&mut s, 120, 40);
     assert!(screen.contains("last snapshot: just now, in another directory"), "{screen}");
 }
@@ -127,19 +132,21 @@ fn header_counts_a_snapshot_in_another_directory() {
 #[test]
 fn finding_about_backups_counts_a_snapshot_in_another_directory() {
     let view = crate::testing::cluster_without_findings(3);
-    let findings = |hours: Option<u64>| {
+    let with_snapshot = |hours: u64, is_modified: bool| {
         let mut s = state(&[]);
         s.shown.snapshots.listing = Some(Ok(crate::snapshot::DirectoryListing::default()));
-        if let Some(hours) = hours {
-            s.shown.operations.history.last_snapshot = Some(view.at - Duration::from_secs(hours * 3600));
-            s.shown.operations.history.last_snapshot_file = Some("/backups/new.db".into());
-        }
+        let mut saved = saved_elsewhere(view.at - Duration::from_secs(hours * 3600));
+        saved.is_modified = is_modified;
+        s.shown.operations.history.snapshots_elsewhere = vec![saved];
         send_view(&mut s, view.clone(), 0);
-        let found = s.shown.findings.iter().filter(|f| f.key.rule == crate::diagnose::RuleId::NoBackup);
-        found.map(|f| f.line().to_string()).collect::<Vec<_>>()
+        s
     };
-    assert_eq!(findings(None).len(), 1);
-    assert_eq!(findings(Some(6)), Vec::<String>::new());
-    let old = findings(Some(27));
-    assert!(old.len() == 1 && old[0].contains("/backups/new.db"), "{old:?}");
+    let action = |s: &State| s.shown.findings[0].next.action().cloned();
+    assert_ne!(action(&with_snapshot(6, false)), Some(Action::SaveSnapshot));
+    let old = with_snapshot(27, false);
+    assert_eq!(action(&old), Some(Action::SaveSnapshot));
+    assert!(old.shown.findings[0].line().to_string().contains("/backups/new.db"));
+    let mut modified = with_snapshot(6, true);
+    press(&mut modified, "e v");
+    assert_eq!(modified.shown.snapshots.verifying.map(|(path, _)| path), Some("/backups/new.db".into()));
 }

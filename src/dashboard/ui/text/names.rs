@@ -3,10 +3,9 @@
 use ratatui::style::Style;
 
 use super::lines::{StyledLine, bold, fit, fit_middle, join, muted, spans, styled, to_u16, width};
-use super::values::quota_mark;
 use crate::dashboard::state::State;
 use crate::dashboard::ui::style::{KEY, LEADER, MEMBERS, Mark, PLAIN};
-use crate::diagnose::worst_problem_of;
+use crate::diagnose::member_problem;
 use crate::model::{MemberId, MemberKey, MemberState, MemberView, NamedMember, Part, Role, Sentence};
 
 /// A column of names is at most this wide.
@@ -92,7 +91,10 @@ pub fn shown_state(state: &State, m: &MemberView) -> (Mark, &'static str) {
     if is_defragmenting(state, m) {
         return (Mark::Running, MemberState::Defragmenting.label());
     }
-    problem_of_healthy(state, m).unwrap_or_else(|| (m.state.into(), state.shown.state_label(m)))
+    match member_problem(&state.shown.view, &state.shown.findings, m) {
+        Some((severity, label)) => (severity.into(), label),
+        None => (m.state.into(), state.shown.state_label(m)),
+    }
 }
 
 /// Returns whether [`shown_state`] is the state that the polls have found.
@@ -100,23 +102,7 @@ pub fn is_polled_state_shown(state: &State, m: &MemberView) -> bool {
     if is_defragmenting(state, m) {
         return m.state == MemberState::Defragmenting;
     }
-    problem_of_healthy(state, m).is_none() && !state.shown.view.is_gap()
-}
-
-/// Returns the problem of a member that is healthy for the polls.
-fn problem_of_healthy(state: &State, m: &MemberView) -> Option<(Mark, &'static str)> {
-    if !m.state.is_healthy() {
-        return None;
-    }
-    if let Some(finding) = worst_problem_of(&state.shown.findings, m) {
-        return Some((finding.severity.into(), finding.label()));
-    }
-    let is_full = m
-        .db_size()
-        .zip(m.quota().bytes())
-        .is_some_and(|(size, quota)| quota_mark(size.share_of(quota)) == Mark::Critical);
-    // The alarm of one member replaces the findings about the quota of all.
-    (is_full && state.shown.view.has_no_space()).then_some((Mark::Critical, "near quota"))
+    member_problem(&state.shown.view, &state.shown.findings, m).is_none() && !state.shown.view.is_gap()
 }
 
 /// A poll shows a defragmentation only after its timeout. This process knows its own one from the start.

@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::lines::{StyledLine, muted, spans, styled};
 use crate::dashboard::ui::style::{Mark, PLAIN, UNKNOWN, WARNING};
 use crate::diagnose::readings::{Aggregate, Reading};
-use crate::diagnose::signals::thresholds::{QUOTA_CRITICAL, QUOTA_WARNING, to_share};
 use crate::diagnose::signals::{Signal, all_signals};
+use crate::model::cluster::quota_severity;
 use crate::model::units::{percent, quantity, thousands};
 use crate::model::{MemberView, Severity};
 
@@ -37,9 +37,7 @@ pub fn find_signal(name: &str) -> Option<&'static Signal> {
 
 /// Returns the text of a number with its colour, and two columns for its mark.
 pub fn with_severity(signal: &Signal, number: f64, text: impl Display) -> StyledLine {
-    let is_stall = signal.stall.is_some_and(|limit| number >= limit);
-    let severity = if is_stall { Some(Severity::Critical) } else { signal.limits.severity(number) };
-    let (symbol, style) = match severity {
+    let (symbol, style) = match signal.severity_of(number) {
         None => (" ", PLAIN),
         Some(Severity::Note) if number >= signal.limits.note * HIGH_FACTOR => ("•", WARNING),
         Some(Severity::Note) => ("•", PLAIN),
@@ -84,13 +82,7 @@ pub fn member_value(readings: &[Reading], m: &MemberView, signal: &str, aggregat
 }
 
 pub fn quota_mark(share: f64) -> Mark {
-    if share > to_share(QUOTA_CRITICAL) {
-        Mark::Critical
-    } else if share > to_share(QUOTA_WARNING) {
-        Mark::Warning
-    } else {
-        Mark::Ok
-    }
+    quota_severity(share).map_or(Mark::Ok, Mark::from)
 }
 
 /// Returns the share of its quota that a db uses.

@@ -11,6 +11,9 @@
 //! 2. Only the user can free space, for example with a larger quota: do that, then disarm.
 //! 3. Compact, defragment and disarm.
 //!
+//! If the alarm is back within an hour of a recovery, a second one alone would end like the first. So the steps
+//! start with the cause: live keys from half of the quota on (1), or else the client that writes (3).
+//!
 //! **NOSPACE** while no db is known to be that full:
 //! 1. A member that has raised the alarm does not respond: defragment it first, when it responds again.
 //! 2. Each member that has raised it responds with its size, and no known db is near its quota: only disarm.
@@ -36,7 +39,7 @@ use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
 use crate::model::cluster::stall_forecast::StallForecast;
 use crate::model::log::Cause;
-use crate::model::units::time_between;
+use crate::model::units::{age, time_between};
 use crate::model::{Alarm, AlarmKind, ClusterView, MemberGroup, Part, Sentence, Severity, sentence};
 
 const MAX_HASH_AGE: Duration = Duration::from_secs(60);
@@ -167,6 +170,10 @@ fn no_space(input: &Evidence<'_>, found: &mut FindingCollector) {
     if let Some(FatalStall { problem, .. }) = fatal_stall {
         finding.add_evidence(problem);
     }
+    if let Some(since) = input.history.time_since_failed_recovery(view) {
+        finding
+            .add_observation(format!("the alarm has returned: the last recovery ended {} ago", age(since)));
+    }
     finding.cause = Some(Cause::QuotaFull);
     finding.past_statement = sentence!("NOSPACE was raised by {}", raisers);
     for m in view.responding() {
@@ -201,6 +208,10 @@ fn find_fatal_stall(input: &Evidence<'_>) -> Option<FatalStall> {
     found
 }
 
+fn has_returned(input: &Evidence<'_>) -> bool {
+    input.history.time_since_failed_recovery(input.view).is_some()
+}
+
 fn advise_on_full_db(input: &Evidence<'_>, db: &QuotaUse<'_>) -> NoSpaceAdvice {
     if let Some(advice) = advise_on_too_much_data(input, db) {
         return advice;
@@ -210,6 +221,10 @@ fn advise_on_full_db(input: &Evidence<'_>, db: &QuotaUse<'_>) -> NoSpaceAdvice {
     let can_only_user_free_space = free_space.action().is_none();
     let next = if can_only_user_free_space {
         free_space.then(Change::new("disarm the alarm").measured())
+    } else if has_returned(input) {
+        let flag = input.view.quota_flag_or("the quota");
+        let cause = Change::new(format!("find the client that writes so much, or raise {flag}")).measured();
+        input.view.quota_advice(cause).then(recover_step())
     } else if free_pages.is_some() {
         Change::new("compact if needed, defragment, then disarm the alarm")
             .by_action(Action::Recover)
@@ -233,7 +248,7 @@ fn advise_on_too_much_data(input: &Evidence<'_>, db: &QuotaUse<'_>) -> Option<No
         return None;
     }
     if let Some(keys) = live_keys::find(input, in_use) {
-        if share_in_use < FULL_IN_USE {
+        if share_in_use < FULL_IN_USE && !has_returned(input) {
             let next = live_keys::recover().then(live_keys::make_room().only_if("if the db fills again"));
             let mut effect = sentence!("puts fail; {}", db.describe_use(in_use));
             if !keys.groups.is_empty() {

@@ -73,7 +73,7 @@ fn running(input: &Evidence<'_>, found: &mut FindingCollector) {
         f.evidence = details(voters);
         return;
     }
-    for m in members.into_iter().filter(|m| m.id.is_none() || m.id != input.sources.defragmented_by_us) {
+    for m in members.into_iter().filter(|m| m.id.is_none() || m.id != input.history.defragmented_by_us) {
         let line = sentence!("{} does not respond: another client defragments it", m);
         let f = found.add(severity, m.id, line, harmless!("wait until the defragmentation ends"));
         if let Some(detail) = &m.detail {

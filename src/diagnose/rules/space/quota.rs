@@ -26,8 +26,8 @@ use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::{Finding, Layer, MemberKey, Onset, Pane, RuleId};
 use crate::diagnose::history::forecast::{AHEAD, forecast};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, has_unhealthy_member};
-use crate::diagnose::signals::thresholds::{QUOTA_CRITICAL, QUOTA_WARNING, to_share};
-use crate::model::cluster::FULL_SHARE;
+use crate::diagnose::signals::thresholds::to_share;
+use crate::model::cluster::{FULL_SHARE, QUOTA_CRITICAL, QUOTA_WARNING, quota_severity};
 use crate::model::host::clients::ClientOrder;
 use crate::model::{Bytes, ClusterView, MemberView, Part, Quota, Sentence, Severity, sentence};
 
@@ -121,7 +121,7 @@ fn quota_use(view: &ClusterView) -> Vec<QuotaUse<'_>> {
 
 /// Returns the members above 80% of their quota, the fullest first.
 pub(super) fn near_quota(view: &ClusterView) -> Vec<QuotaUse<'_>> {
-    quota_use(view).into_iter().filter(|db| db.share() > to_share(QUOTA_WARNING)).collect()
+    quota_use(view).into_iter().filter(|db| quota_severity(db.share()).is_some()).collect()
 }
 
 /// Returns the fullest db, if it takes at least 90% of its quota.
@@ -136,9 +136,8 @@ fn nearly_full(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
     let near = near_quota(input.view);
     let Some(fullest) = near.first() else { return };
-    let is_critical = fullest.share() > to_share(QUOTA_CRITICAL);
-    let severity = if is_critical { Severity::Critical } else { Severity::Warning };
-    let limit = if is_critical { QUOTA_CRITICAL } else { QUOTA_WARNING };
+    let Some(severity) = quota_severity(fullest.share()) else { return };
+    let limit = if severity == Severity::Critical { QUOTA_CRITICAL } else { QUOTA_WARNING };
 
     let place = Part::place(input.view, near.iter().map(|db| db.member));
     let start = if near.len() > 1 { "db at up to " } else { "db at " };

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::NextStep;
-use crate::diagnose::signals::thresholds::{QUOTA_WARNING, to_share};
+use crate::model::cluster::quota_severity;
 use crate::model::host::DiskError;
 use crate::model::units::percent;
 use crate::model::{
@@ -118,7 +118,7 @@ pub fn find_full_disk(action: &StepAction, evidence: &ClusterEvidence) -> Option
 /// Returns the problem and its next step, if the data in use alone is near the quota.
 pub fn find_full_quota(evidence: &ClusterEvidence, options: &DefragOptions) -> Option<Sentence> {
     let sizes = evidence.responding().filter_map(|m| m.in_use().zip(m.quota().bytes().or(options.quota)));
-    let share = sizes.map(|(in_use, quota)| in_use.share_of(quota)).find(|s| *s > to_share(QUOTA_WARNING))?;
+    let share = sizes.map(|(in_use, quota)| in_use.share_of(quota)).find(|s| quota_severity(*s).is_some())?;
     // The size in use can be from before a compaction, because no client writes.
     if evidence.has_no_space() {
         return Some(sentence!(

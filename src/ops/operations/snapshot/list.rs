@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use jiff::Timestamp;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
@@ -18,10 +17,11 @@ use crate::model::{
     Bytes, ClusterEvidence, ClusterId, ClusterView, KeyRecord, MemberState, MemberView, RecordMark, Revision,
 };
 use crate::ops::journal::history::{self, OperationHistory};
+use crate::os::files::directory_of;
 use crate::os::mounts;
 use crate::poll::PollHandle;
 use crate::snapshot::{
-    DirectoryListing, SavedSnapshot, is_outdated, list, mark_other_clusters, newest, read_snapshot,
+    DirectoryListing, SavedSnapshot, is_outdated, list, mark_other_clusters, read_snapshot,
 };
 
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
@@ -77,49 +77,31 @@ impl SnapshotLister {
         searching.await.map_err(io::Error::other)
     }
 
-    /// Returns the newest known snapshot of the polled cluster.
-    /// It is in `directory`, or etcdtop, k3s or RKE2 saved it elsewhere on this host.
-    pub async fn newest(
-        &self,
-        directory: PathBuf,
-        history: &OperationHistory,
-    ) -> io::Result<Option<SavedSnapshot>> {
-        let Some(cluster) = self.poll.view().cluster_id else { return Ok(None) };
-        let elsewhere = history.last_snapshot_file.clone().filter(|file| !is_in_directory(file, &directory));
-        let mut saved = self.list_known(directory).await?.snapshots;
-        if let Some(file) = elsewhere
-            && !saved.iter().any(|s| s.is_of_other_cluster)
-        {
-            saved.extend(self.read_from_journal(file).await);
-            saved.sort_by_key(|s| std::cmp::Reverse(s.taken_at));
-        }
-        Ok(newest(&saved, cluster).cloned())
-    }
-
-    /// Reads a snapshot that the journal names.
-    /// Clusters with the same id share the journal, so it may be of another cluster.
-    async fn read_from_journal(&self, file: PathBuf) -> Option<SavedSnapshot> {
+    /// Lists the directory of the last snapshot in a journal, unless that is the snapshot `directory`.
+    /// Clusters with the same id share the journal, so the snapshots may be of another cluster.
+    pub async fn list_elsewhere(&self, history: &mut OperationHistory, directory: &Path) {
+        let Some(file) = history.last_snapshot_file.clone().filter(|file| !is_in_directory(file, directory))
+        else {
+            return;
+        };
         // The journal changes with each step of an operation, and a member that is being defragmented does
         // not answer a read.
         let known = self.record.lock().await.clone();
         let view = self.poll.view();
         let record = if known.is_some() { known } else { self.record().await };
         let reading = spawn_blocking(move || {
-            let mut read = [read_elsewhere(file)?];
-            mark_others(&mut read, &view, record.as_ref());
-            read.into_iter().next()
+            mounts::check(&file).ok()?;
+            let mut saved = list(directory_of(&file)).ok()?.snapshots;
+            mark_others(&mut saved, &view, record.as_ref());
+            Some(saved)
         });
-        reading.await.ok().flatten()
+        history.snapshots_elsewhere = reading.await.ok().flatten().unwrap_or_default();
     }
 
-    /// Checks that the last snapshot and the interrupted operations of a journal belong to the polled
-    /// cluster.
-    pub(crate) async fn check_journal(&self, history: &mut OperationHistory) {
-        if let Some((file, cluster)) = history.last_snapshot_file.clone().zip(self.poll.view().cluster_id)
-            && newest(self.read_from_journal(file).await.as_slice(), cluster).is_none()
-        {
-            history.last_snapshot = None;
-        }
+    /// Works like [`Self::list_elsewhere`], and checks that the interrupted operations of a journal belong to the
+    /// polled cluster.
+    pub(crate) async fn check_journal(&self, history: &mut OperationHistory, directory: &Path) {
+        self.list_elsewhere(history, directory).await;
         // Only an operation that can be resumed is worth a read.
         if history.resumable_operation().is_none_or(|past| past.record.is_none()) {
             return;
@@ -307,64 +289,10 @@ pub fn last_snapshots_elsewhere(journals: &Path, directory: &Path) -> Vec<SavedS
     elsewhere.filter_map(read_elsewhere).collect()
 }
 
-/// Returns the time and the file of the last snapshot of a cluster that still exists. `saved` are the
-/// snapshots in `directory`. The journal knows snapshots in other directories; it is ignored if `directory`
-/// has snapshots of another cluster with the same id, because the clusters share it.
-pub fn last_snapshot<'a>(
-    journal: &'a OperationHistory,
-    directory: &Path,
-    saved: &'a [SavedSnapshot],
-    cluster: Option<ClusterId>,
-) -> Option<(Timestamp, Option<&'a Path>)> {
-    let here =
-        cluster.and_then(|cluster| newest(saved, cluster)).map(|s| (s.taken_at, Some(s.path.as_path())));
-    let file = journal.last_snapshot_file.as_deref();
-    let is_elsewhere = file.is_none_or(|file| !is_in_directory(file, directory));
-    let is_unique = !saved.iter().any(|s| s.is_of_other_cluster);
-    if !is_elsewhere || !is_unique {
-        return here;
-    }
-    let elsewhere = journal.last_snapshot.map(|at| (at, file));
-    here.max(elsewhere)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{healthy, hold, listing, test_time};
-
-    #[test]
-    fn journal_does_not_count_while_another_cluster_has_the_same_id() {
-        let file = Some("/elsewhere/x.db".into());
-        let journal = OperationHistory {
-            last_snapshot: Some(test_time()),
-            last_snapshot_file: file,
-            ..OperationHistory::default()
-        };
-        let (cluster, mut saved) = (healthy(3).cluster_id, listing().snapshots);
-        let last = |saved: &[SavedSnapshot]| {
-            last_snapshot(&journal, Path::new("/var/lib/etcdtop"), saved, cluster).map(|(at, _)| at)
-        };
-        assert_eq!(last(&saved), Some(test_time()));
-        saved[0].is_of_other_cluster = true;
-        assert_eq!(last(&saved), Some(saved[1].taken_at));
-        saved[1].is_of_other_cluster = true;
-        assert_eq!(last(&saved), None);
-    }
-
-    #[test]
-    fn snapshot_whose_file_is_gone_does_not_count() {
-        let directory = Path::new("/var/lib/etcdtop");
-        let file = Some(directory.join("gone.db"));
-        let journal = OperationHistory {
-            last_snapshot: Some(test_time()),
-            last_snapshot_file: file,
-            ..OperationHistory::default()
-        };
-        let (cluster, saved) = (healthy(3).cluster_id, listing().snapshots);
-        assert_eq!(last_snapshot(&journal, directory, &saved, cluster).unwrap().0, saved[0].taken_at);
-        assert_eq!(last_snapshot(&journal, directory, &[], cluster), None);
-    }
+    use crate::testing::{healthy, hold, listing};
 
     #[test]
     fn held_snapshot_and_newer_one_are_both_candidates_whatever_their_keys() {

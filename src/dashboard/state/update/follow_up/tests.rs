@@ -7,11 +7,15 @@ use jiff::SignedDuration;
 
 use super::super::operation::tests::confirmed;
 use super::super::tests::press;
+use crate::advice::next_step::Action;
 use crate::dashboard::state::{Effect, Message, Screen, State, update};
+use crate::diagnose::{Diagnoser, Finding, Sources};
 use crate::model::cluster::event::EventKind;
-use crate::model::{Alarm, AlarmKind, Bytes, ClusterEvidence, MemberState, Severity};
+use crate::model::{Alarm, AlarmKind, Bytes, ClusterEvidence, MemberState};
 use crate::ops::OperationEvent;
 use crate::ops::journal::OperationOutcome;
+use crate::ops::journal::evidence::operation_evidence;
+use crate::ops::journal::history::OperationHistory;
 use crate::ops::journal::operation::Operation;
 use crate::ops::plan::PlanRequest;
 use crate::recording::RecordingEntry;
@@ -77,8 +81,7 @@ fn only_a_screen_without_the_result_gets_a_message() {
     }
 }
 
-#[test]
-fn alarm_that_returns_after_a_recovery_is_reported_with_its_cause() {
+fn recovered() -> State {
     let mut s = confirmed();
     poll(&mut s, 1, full());
     assert!(s.shown.operations.follow_up.recovery_plan.is_none(), "an operation runs");
@@ -89,45 +92,53 @@ fn alarm_that_returns_after_a_recovery_is_reported_with_its_cause() {
     let operation = Operation::new(plan, s.shown.data_time);
     update(&mut s, Message::Recorded(RecordingEntry::Started(Box::new(operation))));
     end(&mut s);
+    s
+}
+
+fn step_actions(finding: &Finding) -> Vec<Option<&Action>> {
+    finding.next.steps().iter().map(|step| step.action()).collect()
+}
+
+#[test]
+fn alarm_that_returns_after_a_recovery_gets_the_same_finding_as_in_a_command() {
+    let mut s = recovered();
+    let recovered_at = Some(s.shown.data_time);
     // The next view is older than the end.
     poll(&mut s, 1, full());
-    assert_eq!(s.shown.operations.follow_up.alarm_returned_after, None);
-    poll(&mut s, 2, healthy(3));
+    assert_eq!(step_actions(&s.shown.findings[0]), [Some(&Action::Recover)]);
+    assert!(s.shown.operations.on_screen(Screen::Overview).is_some());
     poll(&mut s, 4, full());
-    let finding = &s.shown.findings[0];
-    assert_eq!(finding.line(), "NOSPACE returned after 3 s: 15 MiB are in use, the quota is 16 MiB");
-    assert_eq!(finding.next.to_string(), "delete keys, or raise --quota-backend-bytes; then recover again");
-    assert!(
-        s.shown.operations.on_screen(Screen::Overview).is_none(),
-        "the success is not on screen any more"
-    );
+    assert_eq!(step_actions(&s.shown.findings[0]), [None, Some(&Action::Recover)], "first the cause");
+    assert!(s.shown.operations.on_screen(Screen::Overview).is_none(), "the success is not on screen");
     assert!(s.shown.operations.follow_up.recovery_plan.is_some());
-    let events = || s.shown.timeline.iter().filter(|e| e.line.starts_with("NOSPACE returned"));
-    assert_eq!(events().map(|e| e.severity).collect::<Vec<_>>(), [Severity::Critical]);
+
+    let mut command = Diagnoser::default();
+    let journal = OperationHistory { recovered_at, ..OperationHistory::default() };
+    let view = &s.shown.view;
+    let view = command.add_operations(
+        &operation_evidence(&journal, None, None, view, view.at),
+        view,
+        Arc::clone(view),
+    );
+    let parts = |f: &Finding| (f.statement.clone(), f.all_observations(), f.next.clone());
+    assert_eq!(parts(&command.follow(&view, &Sources::default()).findings[0]), parts(&s.shown.findings[0]));
+
+    poll(&mut s, 3_602, full());
+    assert_eq!(step_actions(&s.shown.findings[0]), [Some(&Action::Recover)]);
 }
 
 #[test]
 fn clock_change_does_not_change_the_time_since_a_recovery() {
     for hours in [2, -2] {
-        let mut s = confirmed();
-        let plan = defrag_plan(
-            &full(),
-            &PlanRequest::RecoverNoSpace { directory: None, keep: 1_000, move_leader: None },
-        );
-        let operation = Operation::new(plan, s.shown.data_time);
-        update(&mut s, Message::Recorded(RecordingEntry::Started(Box::new(operation))));
-        end(&mut s);
+        let mut s = recovered();
         poll(&mut s, 2, healthy(3));
         let by = SignedDuration::from_hours(hours);
         update(&mut s, Message::ClockSet(by));
         let mut view = full();
         view.at = view.at.checked_add(by).unwrap();
         poll(&mut s, 4, view);
-        assert_eq!(
-            s.shown.operations.follow_up.alarm_returned_after,
-            Some(Duration::from_secs(4)),
-            "{hours}"
-        );
+        let since = s.shown.history().time_since_failed_recovery(&s.shown.view);
+        assert_eq!(since, Some(Duration::from_secs(3)), "{hours}");
     }
 }
 

@@ -162,14 +162,13 @@ fn prune_touches_only_the_cluster_on_screen() {
 #[test]
 fn snapshot_of_another_cluster_with_the_same_id_is_not_counted_and_stops_prune() {
     let mut s = state();
-    let id = s.shown.view.cluster_id.unwrap();
     let mut mixed = listing();
     mixed.snapshots[0].is_of_other_cluster = true;
     update(
         &mut s,
         Message::Recorded(RecordingEntry::Listed(Ok(mixed), Err(DirectoryError::Other("full".into())))),
     );
-    assert_eq!(s.shown.snapshots.newest(id).map(|s| &s.path), Some(&listing().snapshots[1].path));
+    assert_eq!(s.shown.newest_snapshot().map(|s| &s.path), Some(&listing().snapshots[1].path));
     let effects = press(&mut s, &format!("6 P {KEEP_LAST} {NAME} enter"));
     assert_eq!(removed(&effects), None);
     assert!(

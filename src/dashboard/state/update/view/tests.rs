@@ -1,11 +1,16 @@
 //! Members that do not respond during an operation, on the dashboard that runs it and on a second one.
 
-use super::*;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
+
 use crate::dashboard::state::update::tests::state_with;
 use crate::dashboard::state::{Message, State, update};
-use crate::model::VerdictKind;
+use crate::model::{ClusterEvidence, MemberState, Severity, VerdictKind};
 use crate::ops::OperationEvent;
 use crate::ops::journal::OperationOutcome;
+use crate::ops::journal::operation::Operation;
 use crate::ops::plan::{DefragOptions, KeepRevisions, PlanRequest};
 use crate::recording::RecordingEntry;
 use crate::testing::{

@@ -1,0 +1,57 @@
+//! What the diagnosis needs to know about operations. The commands and the dashboard both collect it here.
+
+use jiff::Timestamp;
+
+use super::history::OperationHistory;
+use super::operation::Operation;
+use super::other_operation::OtherOperation;
+use crate::diagnose::{OperationEvidence, OperationLoad};
+use crate::model::ClusterView;
+
+/// `other` runs in another process. `own` is the running or the last operation of this one.
+pub fn operation_evidence(
+    journal: &OperationHistory,
+    other: Option<&OtherOperation>,
+    own: Option<&Operation>,
+    view: &ClusterView,
+    last_poll: Timestamp,
+) -> OperationEvidence {
+    let announced = other.iter().flat_map(|other| &other.announcement.defragmentations);
+    let mut evidence = OperationEvidence {
+        load: other.and_then(|other| other.load(view, last_poll)),
+        defragmented_member: other.and_then(|other| other.defragmented_member(view)),
+        call_started_at: None,
+        planned_defragmentations: announced.map(|step| (step.member, view.at)).collect(),
+        past_defragmentations: journal.defragmentations.clone(),
+        recovered_at: journal.recovered_at,
+    };
+    if let Some(own) = own {
+        add_own_operation(&mut evidence, own, view.at);
+    }
+    evidence
+}
+
+fn add_own_operation(evidence: &mut OperationEvidence, own: &Operation, now: Timestamp) {
+    let mut actions = own.steps.iter().map(|(step, _)| &step.action);
+    evidence.recovered_at = evidence.recovered_at.max(own.recovered_at(actions.clone()));
+    if own.is_running() {
+        evidence.defragmented_member = own.defragmented_member();
+        evidence.call_started_at = own.current().map(|(_, _, since)| since);
+    }
+    for time in &own.times {
+        if let Some(member) = own.steps.get(time.step).and_then(|(step, _)| step.action.defragmented_member())
+        {
+            evidence.planned_defragmentations.push((member, time.finished_at.unwrap_or(now)));
+        }
+    }
+    // A plan about members waits for the user, possibly for hours.
+    if evidence.load.is_none() && !own.plan.request.is_member_operation() {
+        // The time before the first step and after the last one counts too: the cluster lock is written then.
+        evidence.load = Some(OperationLoad {
+            since: own.started_at(),
+            until: own.end.as_ref().map_or(now, |(_, at)| *at),
+            loads_all_members: own.defragmented_member().is_none()
+                && actions.any(|action| action.blocks_clients() && !action.is_rolling()),
+        });
+    }
+}
