@@ -80,7 +80,7 @@ async fn wait_for_load(cluster: &TestCluster, is_complete: impl Fn(&MemberLoad) 
 fn is_script_on_top(load: &MemberLoad) -> bool {
     load.top_client
         .as_ref()
-        .is_some_and(|top| top.name.starts_with(SCRIPT) && top.read_bytes_per_second.0 > 1 << 20)
+        .is_some_and(|top| top.name.to_string().starts_with(SCRIPT) && top.read_bytes_per_second.0 > 1 << 20)
 }
 
 fn wait_for_finding(cluster: &TestCluster, text: &str) -> Value {
