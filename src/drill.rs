@@ -18,7 +18,6 @@ use crate::model::units::quantity;
 use crate::model::version::minor_release;
 use crate::model::{Bytes, Revision};
 use crate::os::activity::Activity;
-use crate::os::runner::NO_LIMIT;
 use crate::os::{mounts, programs};
 use crate::sandbox::{self, Sandbox, SandboxError, SandboxMember, SandboxOptions};
 use crate::snapshot::{
@@ -101,7 +100,7 @@ pub(crate) async fn restore(
         command.arg("--skip-hash-check=true");
     }
     let _activity = Activity::new("etcdutl restores the snapshot");
-    child::run(command, NO_LIMIT).await.map(drop).map_err(DrillError::Restore)
+    child::run_job(command).await.map_err(DrillError::Restore)
 }
 
 /// What an etcd must report after it was restored from a snapshot.

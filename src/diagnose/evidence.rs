@@ -230,6 +230,9 @@ fn why_no_log(evidence: &ClusterEvidence, m: &MemberView) -> Option<String> {
     if let Some(Err(reason)) = own.host.as_deref() {
         return Some((*reason).into());
     }
+    if evidence.local_etcd_of(m).is_some_and(|etcd| etcd.obstacles.has_slow_journal) {
+        return Some("journalctl has not answered in time".into());
+    }
     if own.host.is_some() || evidence.local_etcd_of(m).is_some() {
         return Some("no log was found".into());
     }

@@ -61,6 +61,14 @@ pub fn call_with_timeout<T: Send + 'static>(
     BlockingState::new(()).run_blocking(limit, |()| call())
 }
 
+/// Like [`call_with_timeout`], for a caller that is async.
+pub async fn run_with_timeout<T: Send + 'static>(
+    limit: Duration,
+    call: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    BlockingState::new(()).run(limit, |()| call()).await
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,4 +1,4 @@
-//! Runs a program to its end, within a time limit. `clippy.toml` forbids `Command::output`, which has none.
+//! Runs a program to its end. `clippy.toml` forbids `Command::output`, so that each caller chooses a time limit.
 
 use std::io::{self, ErrorKind};
 use std::os::unix::process::CommandExt;
@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use super::blocking::call_with_timeout;
 
-/// The limit for a job whose time grows with its data, such as a restore. The user can cancel it.
+/// For a program with limits of its own, or whose time grows with its data. The user can cancel it.
 pub const NO_LIMIT: Duration = Duration::MAX;
 /// A process that waits for a lost disk does not die.
 const KILL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -76,8 +76,10 @@ impl ProgramCall {
     where
         F: Future<Output = io::Result<T>>,
     {
-        let ((stdout, to_stdout), (stderr, to_stderr)) = (io::pipe()?, io::pipe()?);
-        let to_stderr = if self.joins_errors { to_stdout.try_clone()? } else { to_stderr };
+        let ((stdout, to_stdout), (stderr, mut to_stderr)) = (io::pipe()?, io::pipe()?);
+        if self.joins_errors {
+            to_stderr = to_stdout.try_clone()?;
+        }
         self.command.stdin(self.input).stdout(to_stdout).stderr(to_stderr);
         let stdout = pipe::Receiver::from_owned_fd(stdout.into())?;
         let mut stderr = pipe::Receiver::from_owned_fd(stderr.into())?;

@@ -4,7 +4,6 @@
 use std::path::{Path, PathBuf};
 
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
 
 use crate::cli::output::{TextReport, Tone, print_warning, report_removal};
 use crate::cli::runtime::NEEDED_PATH_TIMEOUT;
@@ -12,6 +11,7 @@ use crate::config::Settings;
 use crate::model::units::quantity;
 use crate::model::{Bytes, ClusterEvidence};
 use crate::ops::{is_generated_name, name_in_metadata};
+use crate::os::blocking::run_with_timeout;
 use crate::snapshot::{
     DirectoryListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention, list, mark_shared_ids,
     prune,
@@ -50,13 +50,12 @@ impl OldSnapshots {
             return Self { problems: vec![problem], ..none };
         }
         let path = directory.to_owned();
-        let listing =
-            timeout(NEEDED_PATH_TIMEOUT, async { spawn_blocking(move || list(&path)).await? }).await;
+        let listing = run_with_timeout(NEEDED_PATH_TIMEOUT, move || list(&path)).await;
         let DirectoryListing { mut snapshots, mut partial_files } = match listing {
-            Ok(Ok(listing)) => listing,
-            Ok(Err(e)) if e.kind() == std::io::ErrorKind::NotFound => return none,
-            Ok(Err(e)) => return none.keep_all(&format!("{}: {e}", directory.display())),
-            Err(_) => return none.keep_all(&format!("{} does not respond", directory.display())),
+            Some(Ok(listing)) => listing,
+            Some(Err(e)) if e.kind() == std::io::ErrorKind::NotFound => return none,
+            Some(Err(e)) => return none.keep_all(&format!("{}: {e}", directory.display())),
+            None => return none.keep_all(&format!("{} does not respond", directory.display())),
         };
         let own = (Some(cluster), name_in_metadata(evidence));
         snapshots.retain(|s| s.metadata.as_ref().is_some_and(|m| m.cluster() == own));

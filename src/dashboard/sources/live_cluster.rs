@@ -9,8 +9,8 @@ use color_eyre::Result;
 use color_eyre::eyre::eyre;
 use jiff::Timestamp;
 use tokio::sync::{Notify, mpsc, watch};
-use tokio::task::{JoinHandle, JoinSet, spawn_blocking};
-use tokio::time::{Instant, timeout};
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::Instant;
 
 use crate::config::{ConfigError, FleetContexts, PrometheusSettings, Settings, snapshot_dir};
 use crate::dashboard::display::{DisplayOptions, Terminal};
@@ -43,6 +43,7 @@ use crate::lab::view::CoachView;
 use crate::model::{ClusterEvidence, ClusterId};
 use crate::ops::journal::other_operation::LockStatus;
 use crate::ops::{OperationEvent, SnapshotLister, StopMode, StopReason};
+use crate::os::blocking::run_with_timeout;
 use crate::poll::{ClusterPoller, HostDemand, PollOptions, known_members, merge};
 use crate::recording::RecordingEntry;
 use crate::snapshot::DirectoryError;
@@ -416,10 +417,10 @@ impl<'a> ClusterSource<'a> {
         }
         let recorder = self.recorder;
         let at = state.newest().data_time;
-        match timeout(RECORDING_TIMEOUT, spawn_blocking(move || recorder.end(at))).await {
-            Ok(Ok(None)) => {}
-            Ok(Ok(Some(line))) => terminal.print_below(&line),
-            _ => terminal.print_below("the recording is incomplete: its disk is too slow or full"),
+        match run_with_timeout(RECORDING_TIMEOUT, move || recorder.end(at)).await {
+            Some(None) => {}
+            Some(Some(line)) => terminal.print_below(&line),
+            None => terminal.print_below("the recording is incomplete: its disk is too slow or full"),
         }
     }
 }

@@ -76,7 +76,8 @@ pub(super) fn describe_last_errors(
             rows.push(HostRow { is_explained, ..row(Topic::Log, m, error.raw()) });
         }
     }
-    if rows.is_empty() && log.is_none() && !etcd.has_process() && etcd.definition_error().is_none() {
+    let is_missing = log.is_none() && !etcd.obstacles.has_slow_journal;
+    if rows.is_empty() && is_missing && !etcd.has_process() && etcd.definition_error().is_none() {
         let places = etcd.installation.log_places().join(", ");
         rows.push(row(Topic::Log, m, &format!("etcdtop has found no line of etcd in {places}")));
     }

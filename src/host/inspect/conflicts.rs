@@ -81,7 +81,7 @@ pub(super) fn find_other_etcd(
     processes.retain(|p| Some(p) != own.as_ref());
     let (process, port) = find_listener(host, setup, &processes)?;
     // Without one of these signs, the settings may be those of a package that is not in use.
-    if !has_cluster_changed && read_setup_log(host, setup)?.cause() != Some(Cause::PortInUse) {
+    if !has_cluster_changed && read_setup_log(host, setup).ok()??.cause() != Some(Cause::PortInUse) {
         return None;
     }
     Some(blocker(process, Some(port), Cause::PortInUse))

@@ -109,9 +109,11 @@ pub fn apply_logged_error(
     evidence: &mut RepairEvidence,
 ) {
     let files = DataFileTimes::read(&data.database(), &wal_directory(host, setup, data));
-    let Some(log) = read_setup_log(host, setup).filter(|log| log.last_line_at > data.restored_at()) else {
+    let Ok(log) = read_setup_log(host, setup) else {
+        evidence.has_slow_journal = true;
         return;
     };
+    let Some(log) = log.filter(|log| log.last_line_at > data.restored_at()) else { return };
     let Some(cause) = exit_cause(&log) else { return };
     if (cause.row().remedy == Remedy::Membership || cause == Cause::DbBehindWal)
         && !is_about_former_files(&log, &files)

@@ -125,7 +125,7 @@ fn inspect_member(
     // A file that was skipped must not count as missing.
     etcd.obstacles.hung_file = find_hung_file(host, &setup);
     if etcd.obstacles.hung_file.is_some() {
-        etcd.log = read_setup_log(host, &setup).map(without_exit);
+        etcd.log = read_setup_log(host, &setup).unwrap_or_default().map(without_exit);
         return Some(etcd);
     }
 
@@ -209,6 +209,8 @@ impl Inspection<'_> {
 
     fn read_log(&self, etcd: &mut LocalEtcd) {
         let log = read_setup_log(self.host, self.setup);
+        etcd.obstacles.has_slow_journal = log.is_err();
+        let log = log.unwrap_or_default();
         if let Some(log) = &log
             && !self.row.state.is_responding()
         {

@@ -287,7 +287,7 @@ impl LogFollower {
                     Some(at) => format!("--since=@{}", at.as_second()),
                     None => "--boot".into(),
                 };
-                self.tail.push_timed(&journal(&[&since, filter])?);
+                self.tail.push_timed(&journal(&[&since, filter]).ok()??);
                 "journald".into()
             }
         };

@@ -35,14 +35,26 @@ pub(super) fn read_log_file(path: &Path) -> io::Result<String> {
     read_end(path, MAX_READ, None)
 }
 
-/// `filter` selects the lines, for example `_PID=7`.
-pub(super) fn journal(filter: &[&str]) -> Option<String> {
-    mounts::check(Path::new(JOURNAL_DIRECTORY)).ok()?;
-    let mut command = JOURNALCTL.iter().find_map(|path| programs::command(path.as_ref()).ok())?;
+/// The journal may have the log, but journalctl has not ended in time.
+#[derive(Debug)]
+pub(crate) struct SlowJournal;
+
+/// `filter` selects the lines, for example `_PID=7`. Returns `None` on a host without a journal.
+pub(super) fn journal(filter: &[&str]) -> Result<Option<String>, SlowJournal> {
+    if mounts::check(Path::new(JOURNAL_DIRECTORY)).is_err() {
+        return Ok(None);
+    }
+    let Some(mut command) = JOURNALCTL.iter().find_map(|path| programs::command(path.as_ref()).ok()) else {
+        return Ok(None);
+    };
     // The environment of etcdtop can contain passwords.
     command.env_clear();
     command.args(["--quiet", "--all", "--utc", "--output=short-iso-precise", "--lines=3000"]).args(filter);
-    Some(ProgramCall::new(command, JOURNAL_TIMEOUT).output_blocking().ok()?.stdout)
+    match ProgramCall::new(command, JOURNAL_TIMEOUT).output_blocking() {
+        Ok(output) => Ok(Some(output.stdout)),
+        Err(e) if e.kind() == io::ErrorKind::TimedOut => Err(SlowJournal),
+        Err(_) => Ok(None),
+    }
 }
 
 /// Returns the last files of a container. The kubelet writes one for each start, and numbers them from 0.
@@ -55,17 +67,21 @@ pub(super) fn pod_log_files(directory: &Path) -> Vec<(u64, PathBuf)> {
 }
 
 /// The error in the log of a pod comes first: RKE2 only logs that it has waited for that pod.
-pub(crate) fn read_setup_log(host: &HostFiles, setup: &EtcdSetup) -> Option<LogReport> {
+pub(crate) fn read_setup_log(host: &HostFiles, setup: &EtcdSetup) -> Result<Option<LogReport>, SlowJournal> {
     if let Some(container) = &setup.container {
-        return container.log();
+        return Ok(container.log());
     }
     let layout = setup.kind.layout();
     let of_pod = layout.pod_logs.and_then(|prefix| pod_log(host, prefix));
     let has_pod_failed = of_pod.as_ref().is_some_and(|log| log.exit_error.is_some());
     if layout.static_pod.is_some() || has_pod_failed {
-        return of_pod;
+        return Ok(of_pod);
     }
-    of_pod.into_iter().chain(service_log(host, setup)).max_by_key(|log| log.last_line_at)
+    let of_service = match service_log(host, setup) {
+        Err(SlowJournal) if of_pod.is_some() => None,
+        result => result?,
+    };
+    Ok(of_pod.into_iter().chain(of_service).max_by_key(|log| log.last_line_at))
 }
 
 /// Returns the files of the newest pod whose directory starts with `prefix`.
@@ -102,7 +118,7 @@ fn pod_log(host: &HostFiles, prefix: &str) -> Option<LogReport> {
 }
 
 /// Uses the log with the newest line, because files of an earlier setup may still exist.
-fn service_log(host: &HostFiles, setup: &EtcdSetup) -> Option<LogReport> {
+fn service_log(host: &HostFiles, setup: &EtcdSetup) -> Result<Option<LogReport>, SlowJournal> {
     let layout = setup.kind.layout();
     let mut reports = Vec::new();
     let outputs = setup.settings.list("log-outputs", "").filter(|output| output.starts_with('/'));
@@ -113,11 +129,14 @@ fn service_log(host: &HostFiles, setup: &EtcdSetup) -> Option<LogReport> {
         }
     }
     reports.extend(standard_error_log(setup));
-    reports.extend(journal_log(setup));
+    match journal_log(setup) {
+        Err(SlowJournal) if !reports.is_empty() => {}
+        result => reports.extend(result?),
+    }
     if layout.launcher.is_none() {
         reports.extend(container_log(host, setup));
     }
-    reports.into_iter().max_by_key(|report| report.last_line_at)
+    Ok(reports.into_iter().max_by_key(|report| report.last_line_at))
 }
 
 /// Reads the file to which a plain process writes its standard error.
@@ -129,11 +148,11 @@ fn standard_error_log(setup: &EtcdSetup) -> Option<LogReport> {
     summarize(setup, &file.display().to_string(), &log)
 }
 
-fn journal_log(setup: &EtcdSetup) -> Option<LogReport> {
+fn journal_log(setup: &EtcdSetup) -> Result<Option<LogReport>, SlowJournal> {
     let installation = setup.installation();
-    let unit = installation.journal_unit()?;
-    let log = journal(&[&format!("--unit={unit}.service")])?;
-    summarize(setup, "journald", &log)
+    let Some(unit) = installation.journal_unit() else { return Ok(None) };
+    let Some(log) = journal(&[&format!("--unit={unit}.service")])? else { return Ok(None) };
+    Ok(summarize(setup, "journald", &log))
 }
 
 fn summarize(setup: &EtcdSetup, source: &str, log: &str) -> Option<LogReport> {
@@ -193,8 +212,9 @@ mod tests {
             ("/var/log/etcd.log", "2020-01-02 03:04:05.6 C | old"),
             ("/var/log/etcd/etcd.log", r#"{"log":"2026-01-02 03:04:05.6 C | new\n"}"#),
         ]);
-        let report =
-            service_log(&host, &EtcdSetup::new(InstallationKind::Systemd, EtcdSettings::default())).unwrap();
+        let report = service_log(&host, &EtcdSetup::new(InstallationKind::Systemd, EtcdSettings::default()))
+            .unwrap()
+            .unwrap();
         assert_eq!(report.exit_error.unwrap().quote.raw(), "new");
     }
 }

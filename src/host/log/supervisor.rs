@@ -102,7 +102,7 @@ fn read_journal(report: &SupervisorReport) -> String {
         "--boot".into()
     };
     let unit = format!("--unit={}.service", report.unit);
-    journal(&[unit.as_str(), period.as_str()]).unwrap_or_default()
+    journal(&[unit.as_str(), period.as_str()]).unwrap_or_default().unwrap_or_default()
 }
 
 /// Keeps the last error of each of the two highest ranks, with the higher rank first.

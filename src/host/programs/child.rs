@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, getppid};
 
-use crate::os::runner::{Output, ProgramCall};
+use crate::os::runner::{NO_LIMIT, Output, ProgramCall};
 use crate::os::{allow_tracing_by_parent, kill_with_parent, programs};
 
 /// With this hidden first argument, etcdtop is the launcher.
@@ -104,8 +104,33 @@ pub async fn run(command: Command, limit: Duration) -> Result<String, ChildError
     Ok(output.stdout)
 }
 
+/// Runs a job such as a restore, and drops its standard output. A child of the program may keep that open.
+pub(crate) async fn run_job(command: Command) -> Result<(), ChildError> {
+    let program = command.get_program().display().to_string();
+    let call = ProgramCall::new(command, NO_LIMIT).stream(|mut stdout| async move {
+        tokio::spawn(async move { tokio::io::copy(&mut stdout, &mut tokio::io::sink()).await });
+        Ok(String::new())
+    });
+    let output = call.await.map_err(|reason| ChildError::Start { program, reason })?;
+    if output.status.success() { Ok(()) } else { Err(ChildError::failed(&output)) }
+}
+
 /// Works like [`run`], but any exit code is a result.
 pub(crate) async fn output(command: Command, limit: Duration) -> Result<Output, ChildError> {
     let program = command.get_program().display().to_string();
     ProgramCall::new(command, limit).output().await.map_err(|reason| ChildError::Start { program, reason })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn job_ends_although_its_child_keeps_the_output_open() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut command = Command::new("sh");
+        command.args(["-c", "(while [ -d \"$0\" ]; do sleep 0.1; done) & head -c 300000 /dev/zero"]);
+        command.arg(directory.path());
+        tokio::time::timeout(Duration::from_secs(60), run_job(command)).await.unwrap().unwrap();
+    }
 }

@@ -104,6 +104,8 @@ pub struct Obstacles {
     pub oom_kills: Option<OomKills>,
     /// Whether SELinux enforces its policy. `false` once the member has started.
     pub has_selinux: bool,
+    /// Whether the log is unknown because journalctl has not ended in time.
+    pub has_slow_journal: bool,
 }
 
 /// How the member and its peers reach each other.

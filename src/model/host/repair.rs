@@ -60,6 +60,8 @@ pub struct RepairEvidence {
     pub first_start_ids: Vec<ClusterId>,
     /// A mount point of the data directory or of the WAL whose disk is not mounted.
     pub missing_disk: Option<PathBuf>,
+    /// Whether the last error of etcd is unknown because journalctl has not ended in time.
+    pub has_slow_journal: bool,
 }
 
 /// The valid data with which this member ran at an earlier time.

@@ -30,6 +30,29 @@ fn member_is_diagnosed_without_systemd_and_its_journal() {
     m1.run("grep -x systemctl calls; grep -x journalctl calls");
 }
 
+/// Only the journal can show that this member was removed.
+#[test]
+fn recovery_and_diagnosis_say_that_the_journal_was_not_read() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    m1.write(
+        "/etc/systemd/system/etcd.service",
+        "[Service]\nUser=etcd\nEnvironmentFile=/etc/default/etcd\nExecStart=/usr/local/bin/etcd\n",
+    );
+    m1.run("systemctl stop etcd; rm /var/log/etcd.log");
+    let warnings = || {
+        let plan = m1.try_run("etcdtop recover quorum --dry-run -o json").expect_code(0).json();
+        plan["checks"].to_string().matches("journalctl").count()
+    };
+    assert_eq!(warnings(), 0);
+    hang(m1, "journalctl");
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert_eq!(warnings(), 1));
+        let report = m1.try_run("etcdtop diagnose --for 0s -o json").expect_code(2).json();
+        assert!(report["not_read"].to_string().contains("journalctl"), "{report:#}");
+    });
+}
+
 #[test]
 fn restore_refuses_an_etcdutl_and_a_drill_an_etcd_without_a_version() {
     let cluster = EtcdHosts::start_members(1);

@@ -126,7 +126,7 @@ impl<'a> ServiceUnit<'a> {
     /// Returns the words of the command, or those of its script after `-c`.
     fn command_words(&self, reader: &CommandReader<'_>) -> Vec<String> {
         let words = reader.words(&self.command());
-        match words.windows(2).find(|pair| pair[0] == "-c") {
+        match words.windows(2).find(|pair| matches!(pair[0].as_str(), "-c" | "-ec")) {
             Some([_, script]) => reader.words(script),
             _ => words,
         }

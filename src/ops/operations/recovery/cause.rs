@@ -3,13 +3,11 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use tokio::task::spawn_blocking;
-use tokio::time::timeout;
-
 use crate::model::sentence;
 use crate::model::text::shortened;
 use crate::model::units::percent;
 use crate::ops::outcome::StepStats;
+use crate::os::blocking::run_with_timeout;
 use crate::snapshot::{DbPart, Snapshot, estimate_largest_parts};
 
 /// Writes fail until the recovery is done, so the snapshot is read only for this long.
@@ -24,7 +22,7 @@ pub const HOW_TO_FIND: &str = "to see what fills the db, use the command `writer
 pub async fn add_nospace_cause(stats: &mut StepStats) {
     let Some(file) = stats.file.clone() else { return };
     // The disk may hang.
-    if let Ok(Ok(Some(cause))) = timeout(2 * READ_TIMEOUT, spawn_blocking(move || describe(&file))).await {
+    if let Some(Some(cause)) = run_with_timeout(2 * READ_TIMEOUT, move || describe(&file)).await {
         stats.note_without_cause = stats.note.take().map(Box::new);
         stats.note = stats.note_without_cause.as_deref().map(|note| sentence!("{}; {}", note, &cause));
         stats.nospace_cause = Some(cause);

@@ -21,7 +21,6 @@ use crate::host::{RestoreEntry, RestoreStart, child};
 use crate::ops::journal::current_user;
 use crate::ops::plan::conditions::{Refusal, wait};
 use crate::os::programs;
-use crate::os::runner::NO_LIMIT;
 use crate::poll::memory::expect_restored_cluster;
 use crate::snapshot::{Damage, Snapshot, SnapshotError, VerifyDepth, verify_fast, verify_file};
 
@@ -173,7 +172,7 @@ impl<'a> RestoreRun<'a> {
             .args(["snapshot", "restore"])
             .arg(restore.snapshot.database_path());
         command.args(restore.etcdutl_flags()).arg(format!("--data-dir={partial}"));
-        child::run(command, NO_LIMIT).await.map_err(RestoreRunError::Etcdutl)?;
+        child::run_job(command).await.map_err(RestoreRunError::Etcdutl)?;
         let database = Snapshot::open(&directory.path().join(&partial).join("member/snap/db"))?;
         let report = verify_file(&database, VerifyDepth::Full)?;
         if let Some(damage) = report.damages.into_iter().next() {

@@ -49,15 +49,22 @@ pub(super) struct RepairCheck {
     pub(super) objections: Vec<Objection>,
     copies: Vec<CopyRow>,
     advice: OldClusterAdvice,
+    has_slow_journal: bool,
 }
 
 impl RestoreChecks {
     pub(super) async fn check_cluster(&mut self, restore: &MemberRestore) {
-        let RepairCheck { objections, copies, advice } = restore.check_repair().await;
+        let RepairCheck { objections, copies, advice, has_slow_journal } = restore.check_repair().await;
         self.copies = copies;
         self.old_cluster = advice;
         for objection in objections {
             self.add_objection(restore, objection);
+        }
+        if has_slow_journal {
+            self.warn(
+                "journalctl has not answered in time; first read etcd's log, and stop if this member was \
+                 removed from its cluster",
+            );
         }
         if let Some(survivor) = &restore.request.survivor
             && !survivor.is_resumed
@@ -154,7 +161,7 @@ impl MemberRestore {
             stop: advise_stop(&evidence, &request, !self.request.moves_pods),
             left_out: left_out_names(&evidence, &request),
         };
-        RepairCheck { objections, copies, advice }
+        RepairCheck { objections, copies, advice, has_slow_journal: evidence.has_slow_journal }
     }
 
     fn snapshot_time(&self) -> Option<Timestamp> {
