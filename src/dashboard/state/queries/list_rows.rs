@@ -249,7 +249,13 @@ impl ListRow for MemberView {
                     .and_then(|r| Duration::try_from_secs_f64(r.number()).ok());
                 SortValue::number(fsync.map(|fsync| fsync.as_micros()))
             }
-            _ => SortValue::Text(self.label()),
+            SortColumn::Name
+            | SortColumn::Revision
+            | SortColumn::Client(_)
+            | SortColumn::Keys
+            | SortColumn::Live
+            | SortColumn::Writes
+            | SortColumn::WrittenBytes => SortValue::Text(self.label()),
         }
     }
 }
