@@ -30,7 +30,7 @@ pub use finding::measurement::{Direction, Measurement, Unit};
 pub(crate) use finding::worst_problem_of;
 pub use finding::{Finding, FindingKey, Layer, MemberKey, Onset, Pane, RuleId, SizeThreshold};
 pub use finding::{FindingKind, Hazard, Observation, OutageRole};
-pub use operations::{OperationEvidence, OperationLoad};
+pub use operations::{MAX_COMMIT_TIME, OperationEvidence, OperationLoad};
 pub use recent::{RecentEvent, list_recent_events};
 pub use rules::RULE_GROUPS;
 pub use tracker::changes::FindingChange;

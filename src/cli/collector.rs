@@ -11,7 +11,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::connect::{first_poll, print_endpoint_hint, read_journal};
 use crate::config::Settings;
 use crate::diagnose::{
-    Diagnoser, Diagnosis, Finding, NotRead, OperationEvidence, RecentEvent, Sources, list_not_read,
+    Diagnoser, Diagnosis, Finding, MAX_COMMIT_TIME, NotRead, OperationEvidence, RecentEvent, Sources,
+    list_not_read,
 };
 use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView};
 use crate::ops::journal::evidence::operation_evidence;
@@ -75,7 +76,7 @@ impl Collector {
     pub async fn observe(&mut self, end: Instant, mut on_poll: impl FnMut(&ClusterEvidence, &Diagnosis)) {
         let mut views = self.poll.views();
         self.follow_clients();
-        while let Ok(Ok(())) = timeout_at(end, views.changed()).await {
+        while let Ok(Ok(())) = timeout_at(end + self.time_to_decide(), views.changed()).await {
             let view = Arc::clone(&views.borrow_and_update());
             self.set_view(view).await;
             on_poll(&self.view, &self.diagnoser.follow(&self.view, &Sources::default()));
@@ -85,6 +86,13 @@ impl Collector {
                 self.follow_usage(Duration::ZERO).await;
             }
         }
+    }
+
+    /// A busy member responds again within this time, or counts as hung. Unlike the dashboard, a command
+    /// cannot correct its verdict later.
+    fn time_to_decide(&self) -> Duration {
+        let has_busy_member = self.view.members.iter().any(MemberView::is_busy);
+        if has_busy_member { 2 * MAX_COMMIT_TIME } else { Duration::ZERO }
     }
 
     /// Goes on to the next poll. It reads the operations again if one may explain that poll.

@@ -12,7 +12,7 @@ use crate::model::units::time_between;
 use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberState, MemberView, Role};
 
 /// `Status` and `/metrics` both wait for a commit of the db, which can take this long during a compaction.
-const MAX_COMMIT_TIME: Duration = Duration::from_secs(10);
+pub const MAX_COMMIT_TIME: Duration = Duration::from_secs(10);
 /// A member that answers only `/metrics` for longer than this is hung, whatever the cause.
 const MAX_BUSY_TIME: Duration = Duration::from_secs(60);
 /// A member that does not respond is scraped every second or two.

@@ -103,8 +103,8 @@ fn needs_event(f: &Finding) -> bool {
 
 /// A slow disk starts as a stall, whose event has named the culprit already.
 fn has_known_culprit(finding: &Finding, earlier: &[Finding]) -> bool {
-    let label = finding.culprit().map(|culprit| &culprit.label);
+    let consumer = finding.culprit().map(|culprit| &culprit.consumer);
     let mut absorbed =
         earlier.iter().filter(|old| finding.effects().iter().any(|effect| effect.key == old.key));
-    absorbed.any(|old| old.culprit().map(|culprit| &culprit.label) == label)
+    absorbed.any(|old| old.culprit().map(|culprit| &culprit.consumer) == consumer)
 }

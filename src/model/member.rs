@@ -238,14 +238,20 @@ pub struct PeerCertificate {
     pub authority: Option<CertificateAuthority>,
 }
 
-/// A certificate with less time left is a finding, unless its whole life is short.
-pub const EXPIRES_SOON: Duration = Duration::from_secs(30 * 86_400);
+const EXPIRES_SOON: Duration = Duration::from_secs(30 * 86_400);
+
+/// Returns the time left below which a certificate with this `life` is a finding.
+/// Tools renew a short one when a third of its life is left.
+pub fn expiry_warning_time(life: Duration) -> Duration {
+    EXPIRES_SOON.min(life / 4)
+}
 
 impl PeerCertificate {
     /// Returns whether the certificate or its authority has expired or expires soon.
     pub(crate) fn expires_soon(&self, now: Timestamp) -> bool {
-        let ends = self.authority.iter().map(|a| a.not_after).chain([self.not_after]);
-        ends.min().is_some_and(|end| end.duration_since(now).as_secs() < EXPIRES_SOON.as_secs().cast_signed())
+        let life = time_between(self.not_before, self.not_after);
+        time_between(now, self.not_after) < expiry_warning_time(life)
+            || self.authority.iter().any(|authority| time_between(now, authority.not_after) < EXPIRES_SOON)
     }
 }
 
@@ -463,6 +469,11 @@ impl MemberView {
     /// Returns whether this host cannot reach its client URLs, but other members are connected to it.
     pub(crate) fn is_hidden(&self) -> bool {
         self.state == MemberState::OutOfReach && self.has_peers == Some(true) && !self.is_in_pod()
+    }
+
+    /// Returns whether it does not respond, and counts only as slow because an operation may keep it busy.
+    pub fn is_busy(&self) -> bool {
+        self.state == MemberState::Slow && self.latency.is_none()
     }
 
     /// Returns whether it has no metrics because its client port does not speak HTTP.

@@ -43,6 +43,14 @@ pub enum OperationOutcome {
 }
 
 impl OperationOutcome {
+    pub const fn severity(&self) -> Severity {
+        match self {
+            Self::Done => Severity::Note,
+            Self::StoppedByUser(_) => Severity::Warning,
+            Self::CheckFailed(_) | Self::Failed(_) | Self::Unknown(_) => Severity::Critical,
+        }
+    }
+
     pub fn describe(&self) -> Sentence {
         let result = match self {
             Self::Done => return "done".into(),

@@ -187,7 +187,7 @@ impl MetricsText {
             started). Otherwise 0, with no, damaged, or drill failed (the restored data differed).";
         self.add_help("etcdtop_snapshot_verified", help);
         let how = saved.metadata.as_ref().map_or("no", |metadata| metadata.verified.into());
-        self.add_series("etcdtop_snapshot_verified", "how", how, u8::from(saved.is_verified()));
+        self.add_series("etcdtop_snapshot_verified", "how", how, u8::from(saved.is_still_verified()));
     }
 }
 

@@ -157,7 +157,7 @@ fn planned_step<'a>(row: &PlanRow<'a>) -> StepJson<'a> {
         state: ReportedState::Planned,
         reason: None,
         before: step.before,
-        after: step.after,
+        after: row.expected_size(),
         took_ms: step.estimate().map(|e| u64::try_from(e.as_millis()).unwrap_or(u64::MAX)),
         forecast_source: step.forecast.map(|forecast| forecast.source),
         note: None,

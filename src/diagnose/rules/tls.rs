@@ -22,7 +22,7 @@ use crate::diagnose::finding::{Finding, FindingKind, Hazard, MemberKey, Pane, Ru
 use crate::model::host::local_etcd::CertificateRole;
 use crate::model::installation::Installation;
 use crate::model::log::Cause;
-use crate::model::member::EXPIRES_SOON;
+use crate::model::member::expiry_warning_time;
 use crate::model::text::shell_quoted;
 use crate::model::units::time_between;
 use crate::model::{ClusterView, MemberId, MemberState, Part, Sentence, Severity, sentence};
@@ -86,7 +86,6 @@ impl Expiry {
 }
 
 /// Returns `None` if the certificate is valid for long enough.
-/// Tools renew a short one when a third of its life is left.
 fn expiry(input: &Evidence<'_>, not_before: Option<Timestamp>, not_after: Timestamp) -> Option<Expiry> {
     if not_after <= input.view.at {
         return Some(Expiry {
@@ -99,7 +98,7 @@ fn expiry(input: &Evidence<'_>, not_before: Option<Timestamp>, not_after: Timest
     let left = time_between(input.view.at, not_after);
     let life = not_before.map_or(Duration::MAX, |start| time_between(start, not_after));
     let critical_limit = WEEK.min(life / 10);
-    let warning_limit = EXPIRES_SOON.min(life / 4);
+    let warning_limit = expiry_warning_time(life);
     let (severity, limit) = if left < critical_limit {
         (Severity::Critical, critical_limit)
     } else if left < warning_limit {

@@ -339,18 +339,19 @@ impl OperationHistory {
 pub struct SnapshotPresence {
     file: PathBuf,
     is_gone: bool,
-    metadata_modified_at: Option<SystemTime>,
+    /// Of the file and of its metadata.
+    modified_at: [Option<SystemTime>; 2],
 }
 
 impl SnapshotPresence {
     fn new(file: PathBuf) -> Self {
         // A disk that hangs does not tell.
         if !file.is_absolute() || !mounts::is_responding(&file) {
-            return Self { file, is_gone: false, metadata_modified_at: None };
+            return Self { file, is_gone: false, modified_at: [None; 2] };
         }
-        let metadata_modified_at =
-            fs::metadata(SnapshotMetadata::path_of(&file)).and_then(|m| m.modified()).ok();
-        Self { is_gone: matches!(file.try_exists(), Ok(false)), metadata_modified_at, file }
+        let paths = [&file, &SnapshotMetadata::path_of(&file)];
+        let modified_at = paths.map(|path| fs::metadata(path).and_then(|m| m.modified()).ok());
+        Self { is_gone: matches!(file.try_exists(), Ok(false)), modified_at, file }
     }
 
     pub(crate) fn has_changed(&self) -> bool {

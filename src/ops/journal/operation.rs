@@ -303,13 +303,14 @@ impl<P, S: From<Step>> Operation<P, S> {
         }
     }
 
-    /// Returns its end if it has succeeded, and one of its `actions` has disarmed NOSPACE.
+    /// Returns its end if it has succeeded, and its `actions` have defragmented and disarmed NOSPACE.
     pub(super) fn recovered_at<'a>(
         &self,
-        mut actions: impl Iterator<Item = &'a StepAction>,
+        actions: impl Iterator<Item = &'a StepAction>,
     ) -> Option<Timestamp> {
         let Some((OperationOutcome::Done, at)) = self.end else { return None };
-        actions
+        let mut later = actions.skip_while(|action| action.defragmented_member().is_none());
+        later
             .any(|action| matches!(action, StepAction::Disarm { alarm: AlarmKind::NoSpace, .. }))
             .then_some(at)
     }

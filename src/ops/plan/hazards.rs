@@ -22,7 +22,7 @@ use strum::IntoEnumIterator;
 
 use super::builder::{PlanBuilder, PlanInput};
 use super::conditions::{Condition, Refusal, check_member, compare_hashes, diagnose, no_corrupt};
-use super::{Plan, StepAction};
+use super::{CheckResult, Plan, StepAction};
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::Unit;
@@ -402,13 +402,14 @@ impl PlanBuilder<'_> {
                 continue;
             }
             // The condition of a step, or the same finding for another member, has said the same.
-            if self.plan.checks.iter().any(|check| check.line == line) {
-                continue;
-            }
+            let same = self.plan.checks.iter().filter(|check| check.line == line);
+            let said = same.map(|check| check.result).collect_vec();
             match found.response_of_plan(self.input, &self.plan) {
-                Response::Ignore => {}
-                Response::Warn => self.warn(line),
-                Response::Quorum | Response::Block => self.block(found.refusal.reason, found.refusal.next),
+                Response::Warn if said.is_empty() => self.warn(line),
+                Response::Quorum | Response::Block if !said.contains(&CheckResult::Block) => {
+                    self.block(found.refusal.reason, found.refusal.next);
+                }
+                _ => {}
             }
         }
     }

@@ -82,7 +82,8 @@ impl SavedSnapshot {
         }
     }
 
-    /// Returns whether the snapshot was verified when it was saved or later, and has not changed since.
+    /// Returns whether the snapshot was verified when it was saved or later. A copy has a new time, so
+    /// retention goes by this.
     pub(crate) const fn is_verified(&self) -> bool {
         self.metadata.is_some() && self.problem.is_none()
     }

@@ -114,12 +114,7 @@ async fn watch_prints_new_and_resolved_findings() {
     wait_for_change("over", "alarm_corrupt");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-guards: slow"]
-async fn watch_does_not_advise_to_restart_a_member_that_hangs_during_an_operation() {
-    let (cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
-    let (_child, wait_for_change) = watch(&endpoints_of(&proxies));
-    wait_for_change("found", "no_backup");
+async fn lock_for_compaction(cluster: &TestCluster) {
     let status =
         json(&run_blocking(&["status", "-o", "json", "--endpoints", &cluster.endpoints_text()]).await);
     let holder = serde_json::json!({
@@ -131,6 +126,31 @@ async fn watch_does_not_advise_to_restart_a_member_that_hangs_during_an_operatio
         "etcdtop/lock",
         &serde_json::json!({"version": 1, "holder": holder}).to_string(),
     ]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
+async fn member_that_stops_responding_during_an_operation_is_not_left_undecided() {
+    let (cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
+    lock_for_compaction(&cluster).await;
+    let follower = cluster.follower();
+    let job = JobHost::new(endpoints_of(&proxies));
+    // If the command is slow to start, it never sees the member respond. That must give the same verdict.
+    let fault = async {
+        tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+        proxies[follower].set(ProxyFault::Blackhole);
+    };
+    let (output, ()) = tokio::join!(job.run(&["diagnose", "--for", "9s", "-o", "json"]), fault);
+    assert_eq!((output.code, &json(&output)["verdict"]), (2, &"degraded".into()), "{}", output.all());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
+async fn watch_does_not_advise_to_restart_a_member_that_hangs_during_an_operation() {
+    let (cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
+    let (_child, wait_for_change) = watch(&endpoints_of(&proxies));
+    wait_for_change("found", "no_backup");
+    lock_for_compaction(&cluster).await;
     proxies[cluster.follower()].set(ProxyFault::Blackhole);
     let change = wait_for_change("found", "member_not_serving");
     let steps = change["finding"]["steps"].as_array().unwrap();
@@ -143,7 +163,7 @@ async fn nospace_that_returns_after_a_recovery_has_its_cause_as_the_first_step()
     let options = SandboxOptions { members: 1, quota: Some(Bytes(16 << 20)), ..SandboxOptions::default() };
     let cluster = TestCluster::start(options).await;
     let job = JobHost::new(cluster.endpoints_text());
-    for expected in [0, 1] {
+    for expected in [0, 2] {
         fill(&cluster, 3, 40, 512);
         let report = json(&job.expect_exit(2, &["diagnose", "--for", "3s", "-o", "json"]).await);
         let alarm =

@@ -70,10 +70,10 @@ impl Visit<'_> for FieldWrites {
     }
 
     fn visit_expr_method_call(&mut self, call: &ExprMethodCall) {
-        if ["clear", "clone_from", "extend", "insert", "push", "retain", "take"]
-            .iter()
-            .any(|name| call.method == name)
-        {
+        let edits =
+            ["clear", "clone_from", "extend", "insert", "mark_", "postpone", "push", "remove", "replace"];
+        let name = call.method.to_string();
+        if edits.iter().chain(&["retain", "take", "truncate"]).any(|start| name.starts_with(start)) {
             self.add(&call.receiver);
         }
         visit::visit_expr_method_call(self, call);

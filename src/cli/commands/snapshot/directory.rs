@@ -69,7 +69,6 @@ struct SnapshotRow<'a> {
 impl<'a> SnapshotRow<'a> {
     fn new(saved: &'a SavedSnapshot) -> Self {
         let metadata = saved.metadata.as_ref();
-        let is_verified = saved.is_verified() && !saved.is_modified;
         Self {
             file: saved.path.display().to_string(),
             taken_at: saved.taken_at,
@@ -77,7 +76,7 @@ impl<'a> SnapshotRow<'a> {
             cluster_id: metadata.and_then(|m| m.cluster_id),
             revision: metadata.map(|m| m.revision),
             keys: metadata.and_then(|m| m.status.as_ref()).map(|s| s.total_key),
-            verified: if is_verified { metadata.map(|m| m.verified.into()) } else { None },
+            verified: if saved.is_still_verified() { metadata.map(|m| m.verified.into()) } else { None },
             problem: saved.warning(),
             held: saved.hold.as_ref().map(|hold| hold.loss),
             decision: None,

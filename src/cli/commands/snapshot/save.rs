@@ -166,7 +166,7 @@ pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &SaveArgs) -> 
         let cluster = run.report().cluster_id;
         let name = settings.cluster_name(cluster);
         let newest = call_with_timeout(DIRECTORY_TIMEOUT, move || {
-            newest_snapshot(&directory, file.as_deref(), cluster, &name)
+            snapshot_for_metrics(&directory, file.as_deref(), cluster, &name)
         });
         metrics::write(metrics_file, &run.report(), &newest.unwrap_or(NewestSnapshot::Unknown));
     }
@@ -303,7 +303,7 @@ fn advise_on_data_loss(held: &Path, new: &Path) -> NextStep {
 /// The newest snapshot of a cluster for the metrics file. `just_saved` is the newest one, unless it is a
 /// fallback: such a snapshot must not silence the alert for an old backup.
 /// Without it, the result is unknown if the directory has snapshots of two clusters with this id.
-fn newest_snapshot(
+fn snapshot_for_metrics(
     directory: &Path,
     just_saved: Option<&Path>,
     cluster: Option<ClusterId>,

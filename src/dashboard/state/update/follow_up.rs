@@ -55,9 +55,15 @@ fn has_old_result(state: &State) -> bool {
     end.is_some_and(|(_, at)| time_between(*at, state.shown.view.at) >= RESULT_TIME)
 }
 
-/// Returns whether the last operation was a recovery, and NOSPACE is back. No poll may have been without it.
+/// Returns whether the last operation was a recovery that has succeeded, and NOSPACE is back.
+/// No poll may have been without it.
 fn has_failed_recovery(state: &State) -> bool {
-    state.shown.operations.operation.as_ref().is_some_and(|own| own.plan.has_step(StepKind::Disarm))
+    let Some(own @ Operation { end: Some((OperationOutcome::Done, _)), .. }) =
+        &state.shown.operations.operation
+    else {
+        return false;
+    };
+    own.plan.has_step(StepKind::Disarm)
         && state.shown.history().time_since_failed_recovery(&state.shown.view).is_some()
 }
 

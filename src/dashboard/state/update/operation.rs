@@ -109,7 +109,7 @@ pub(super) fn on_event(state: &mut State, event: OperationEvent) {
         state.effects.push(Effect::Notify(line.clone()));
     }
     if end != OperationOutcome::Done {
-        state.announce(Severity::Warning, EventKind::Operation, line);
+        state.announce(end.severity(), EventKind::Operation, line);
     } else if let Some(loss) = loss {
         state.shown.add_event(Severity::Note, EventKind::Operation, line);
         state.announce(Severity::Warning, EventKind::Operation, format!("a snapshot is held: {loss}"));

@@ -14,8 +14,8 @@ use crate::model::cluster::event::EventKind;
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
 use crate::model::units::age;
 use crate::model::{ClusterEvidence, Event, Severity, sentence};
+use crate::ops::KnownSnapshot;
 use crate::ops::journal::evidence::operation_evidence;
-use crate::ops::{KnownSnapshot, context_of, restore_candidates};
 
 pub(super) const MAX_EVENTS: usize = 1_000;
 
@@ -131,16 +131,7 @@ fn known_snapshot(state: &State, evidence: &ClusterEvidence) -> KnownSnapshot {
     let Some(lost) = evidence.lost_cluster() else {
         return KnownSnapshot::find(journal, snapshots.saved(), evidence, |saved| snapshots.is_valid(saved));
     };
-    let directory = &state.session.snapshot_path;
-    // The newest snapshot may be in a directory that was not read. The journal is that of the polled cluster.
-    let is_unread = journal.snapshots_elsewhere.is_empty()
-        && journal.last_snapshot_file.as_ref().is_some_and(|file| file.parent() != Some(directory));
-    if is_unread || evidence.cluster_id.is_some_and(|id| id != lost) {
-        return KnownSnapshot::default();
-    }
-    let saved = [snapshots.saved(), &journal.snapshots_elsewhere].concat();
-    let change = evidence.alarming_change();
-    KnownSnapshot::for_restore(restore_candidates(&saved, lost, context_of(evidence), change))
+    KnownSnapshot::find_for_restore(journal, snapshots.saved(), &state.session.snapshot_path, evidence, lost)
 }
 
 pub(super) fn on_hash_check(state: &mut State, mut check: HashCheck) {
@@ -167,7 +158,7 @@ fn has_moved(shown: Duration, now: Duration) -> bool {
     apart > Duration::from_millis(5) || apart > shown.min(now) / 2 && apart > Duration::from_micros(300)
 }
 
-/// Adds an event. A member that changes between the same two states gets only one row.
+/// Adds an event, unless it repeats one of the last seconds, as when a member changes between two states.
 fn add_event(state: &mut State, event: Event) {
     let is_repeated = state.shown.timeline.iter().rev().take(8).any(|old| {
         old.line == event.line && event.at.duration_since(old.at).unsigned_abs() < Duration::from_secs(5)

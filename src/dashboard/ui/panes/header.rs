@@ -156,8 +156,7 @@ fn verdict_notes(state: &State) -> Vec<String> {
     if let Some(notes) = defragmentation_notes(state) {
         return notes;
     }
-    // The members do not respond, and only the operation explains why they do not count as hung yet.
-    let waiting = view.members.iter().filter(|m| m.state == MemberState::Slow && m.latency.is_none()).count();
+    let waiting = view.members.iter().filter(|m| m.is_busy()).count();
     if waiting > 0 && state.shown.history().is_in_maintenance() {
         return vec![
             format!("{waiting} of {listed} members busy with the operation"),

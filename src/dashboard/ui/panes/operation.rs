@@ -1,7 +1,7 @@
 //! The running or last operation: its summary, its steps and its log.
 
 pub(crate) mod instructions;
-mod steps;
+pub(super) mod steps;
 pub(crate) mod summary;
 
 use ratatui::layout::Constraint::{Fill, Length};

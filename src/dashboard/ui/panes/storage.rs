@@ -5,6 +5,7 @@ use std::time::Duration;
 use itertools::Itertools;
 
 use super::members::MemberColumn;
+use super::operation::steps;
 use crate::dashboard::state::State;
 use crate::dashboard::state::list::SortColumn;
 use crate::dashboard::state::queries::operation_progress::shown_defragmentations;
@@ -142,11 +143,9 @@ fn describe_step(step: &StepProgress, is_running: bool) -> (Mark, Vec<String>) {
         StepState::Running(_) if step.is_call_lost => (Mark::Warning, "unknown"),
         StepState::Running(_) => (Mark::Running, "now"),
         StepState::Settling(..) => (Mark::Running, "catching up"),
-        StepState::Ended(StepOutcome::Done, _) => (Mark::Done, "done"),
-        StepState::Ended(StepOutcome::NotNeeded(_), _) => (Mark::Done, "not needed"),
-        StepState::Ended(StepOutcome::Skipped(_), _) => (Mark::Warning, "not done"),
-        StepState::Ended(StepOutcome::Unknown(_), _) => (Mark::Warning, "unknown"),
-        StepState::Ended(StepOutcome::Failed(_), _) => (Mark::Critical, "failed"),
+        StepState::Ended(outcome @ StepOutcome::Skipped(_), _) => (steps::mark(outcome), "not done"),
+        StepState::Ended(outcome @ StepOutcome::Unknown(_), _) => (steps::mark(outcome), "unknown"),
+        StepState::Ended(outcome, _) => (steps::mark(outcome), outcome.describe().0),
     };
     let mut texts = match (&step.state, step.silence(), estimate) {
         (StepState::Pending, _, Some(time)) if is_running => {

@@ -165,14 +165,14 @@ fn no_space(input: &Evidence<'_>, found: &mut FindingCollector) {
         };
         next = next.then(ignore_probe(Some("recover nospace")));
     }
-    let line = sentence!("NOSPACE raised by {}: {}", &raisers, effect);
+    let again = if has_returned(input) { " again" } else { "" };
+    let line = sentence!("NOSPACE raised{again} by {}: {}", &raisers, effect);
     let finding = found.add(Severity::Critical, None, line, next);
     if let Some(FatalStall { problem, .. }) = fatal_stall {
         finding.add_evidence(problem);
     }
     if let Some(since) = input.history.time_since_failed_recovery(view) {
-        finding
-            .add_observation(format!("the alarm has returned: the last recovery ended {} ago", age(since)));
+        finding.add_observation(format!("the last recovery ended {} ago", age(since)));
     }
     finding.cause = Some(Cause::QuotaFull);
     finding.past_statement = sentence!("NOSPACE was raised by {}", raisers);
@@ -208,8 +208,11 @@ fn find_fatal_stall(input: &Evidence<'_>) -> Option<FatalStall> {
     found
 }
 
+/// Writes fill each db alike. If one is still small, the full member has only missed the recovery.
 fn has_returned(input: &Evidence<'_>) -> bool {
+    let mut shares = input.view.responding().filter_map(|m| Some(m.db_size()?.share_of(m.quota().bytes()?)));
     input.history.time_since_failed_recovery(input.view).is_some()
+        && shares.all(|share| share >= MOSTLY_IN_USE)
 }
 
 fn advise_on_full_db(input: &Evidence<'_>, db: &QuotaUse<'_>) -> NoSpaceAdvice {
@@ -223,8 +226,9 @@ fn advise_on_full_db(input: &Evidence<'_>, db: &QuotaUse<'_>) -> NoSpaceAdvice {
         free_space.then(Change::new("disarm the alarm").measured())
     } else if has_returned(input) {
         let flag = input.view.quota_flag_or("the quota");
-        let cause = Change::new(format!("find the client that writes so much, or raise {flag}")).measured();
-        input.view.quota_advice(cause).then(recover_step())
+        let find = harmless!("find the client that writes so much").by_action(Action::ShowWriters);
+        let limit = Change::new(format!("throttle it or delete its keys, or raise {flag}")).measured();
+        find.then(input.view.quota_advice(limit)).then(recover_step())
     } else if free_pages.is_some() {
         Change::new("compact if needed, defragment, then disarm the alarm")
             .by_action(Action::Recover)

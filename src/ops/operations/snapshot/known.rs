@@ -1,11 +1,12 @@
 //! Finds the newest snapshot of a cluster, for the rules, the header and the checks of a plan. No I/O.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use super::list::{context_of, restore_candidates};
 use crate::diagnose::{LatestSnapshot, Sources};
 use crate::model::host::repair::DataCopy;
 use crate::model::units::time_between;
-use crate::model::{ClusterId, ClusterView, Revision};
+use crate::model::{ClusterEvidence, ClusterId, ClusterView, Revision};
 use crate::ops::journal::history::OperationHistory;
 use crate::snapshot::{SavedSnapshot, is_outdated, last_drill, newest};
 
@@ -61,6 +62,24 @@ impl KnownSnapshot {
     /// Returns the value for a cluster that has lost its data.
     pub fn for_restore(restore_candidates: Vec<DataCopy>) -> Self {
         Self { restore_candidates, ..Self::default() }
+    }
+
+    /// Like [`Self::for_restore`], from `saved`, which are in `directory`, and the journal of the polled
+    /// cluster. Nothing is known if the newest snapshot of `lost` may be in a directory that was not read.
+    pub fn find_for_restore(
+        journal: &OperationHistory,
+        saved: &[SavedSnapshot],
+        directory: &Path,
+        evidence: &ClusterEvidence,
+        lost: ClusterId,
+    ) -> Self {
+        let is_unread = journal.snapshots_elsewhere.is_empty()
+            && journal.last_snapshot_file.as_ref().is_some_and(|file| file.parent() != Some(directory));
+        if is_unread || evidence.cluster_id.is_some_and(|id| id != lost) {
+            return Self::default();
+        }
+        let saved = [saved, &journal.snapshots_elsewhere].concat();
+        Self::for_restore(restore_candidates(&saved, lost, context_of(evidence), evidence.alarming_change()))
     }
 
     pub fn sources(&self) -> Sources<'_> {

@@ -241,7 +241,7 @@ pub fn restore_candidates(
             is_current: change.is_none_or(|change| snapshot.taken_at <= change.after.at),
             has_same_id: true,
             has_metadata: snapshot.metadata.is_some(),
-            is_verified: snapshot.is_verified(),
+            is_verified: snapshot.is_still_verified(),
             is_held: snapshot.is_held(),
             keys_without_lease: snapshot.keys_without_lease(),
         });

@@ -108,7 +108,8 @@ fn alarm_that_returns_after_a_recovery_gets_the_same_finding_as_in_a_command() {
     assert_eq!(step_actions(&s.shown.findings[0]), [Some(&Action::Recover)]);
     assert!(s.shown.operations.on_screen(Screen::Overview).is_some());
     poll(&mut s, 4, full());
-    assert_eq!(step_actions(&s.shown.findings[0]), [None, Some(&Action::Recover)], "first the cause");
+    let expected = [Some(&Action::ShowWriters), None, Some(&Action::Recover)];
+    assert_eq!(step_actions(&s.shown.findings[0]), expected, "first the cause");
     assert!(s.shown.operations.on_screen(Screen::Overview).is_none(), "the success is not on screen");
     assert!(s.shown.operations.follow_up.recovery_plan.is_some());
 
@@ -124,6 +125,45 @@ fn alarm_that_returns_after_a_recovery_gets_the_same_finding_as_in_a_command() {
     assert_eq!(parts(&command.follow(&view, &Sources::default()).findings[0]), parts(&s.shown.findings[0]));
 
     poll(&mut s, 3_602, full());
+    assert_eq!(step_actions(&s.shown.findings[0]), [Some(&Action::Recover)]);
+}
+
+#[test]
+fn member_that_has_missed_the_recovery_needs_only_another_one() {
+    let (mut s, mut view) = (recovered(), full());
+    view.alarms.truncate(1);
+    for status in view.members[1..].iter_mut().filter_map(|m| m.status.as_mut()) {
+        (status.db_size, status.db_size_in_use) = (Some(Bytes(1 << 20)), Some(Bytes(1 << 20)));
+    }
+    view.members[0].status.as_mut().unwrap().db_size_in_use = Some(Bytes(1 << 20));
+    poll(&mut s, 4, view);
+    assert_eq!(step_actions(&s.shown.findings[0]), [Some(&Action::Recover)]);
+}
+
+fn run_to_end(s: &mut State, request: &PlanRequest, outcome: OperationOutcome) {
+    let operation = Operation::new(defrag_plan(&full(), request), s.shown.data_time);
+    update(s, Message::Recorded(RecordingEntry::Started(Box::new(operation))));
+    update(s, Message::Recorded(RecordingEntry::Operation(OperationEvent::Ended(outcome))));
+}
+
+#[test]
+fn failure_of_a_second_recovery_stays_on_the_screen() {
+    let mut s = recovered();
+    s.shown.operations.history.recovered_at = Some(s.shown.data_time);
+    poll(&mut s, 4, full());
+    let request = PlanRequest::RecoverNoSpace { directory: None, keep: 1_000, move_leader: None };
+    run_to_end(&mut s, &request, OperationOutcome::Failed("why".into()));
+    poll(&mut s, 6, full());
+    assert!(s.shown.operations.on_screen(Screen::Overview).is_some());
+}
+
+#[test]
+fn disarm_alone_is_no_recovery() {
+    let mut s = confirmed();
+    poll(&mut s, 1, full());
+    run_to_end(&mut s, &PlanRequest::Disarm, OperationOutcome::Done);
+    assert!(!s.shown.operations.operation.as_ref().unwrap().steps.is_empty());
+    poll(&mut s, 5, full());
     assert_eq!(step_actions(&s.shown.findings[0]), [Some(&Action::Recover)]);
 }
 

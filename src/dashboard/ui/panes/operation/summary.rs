@@ -21,7 +21,7 @@ use crate::dashboard::ui::text::names::render_stored;
 use crate::model::cluster::defragmentation::Defragmentation;
 use crate::model::text::printable;
 use crate::model::units::{age, latency, short_duration};
-use crate::model::{Part, Sentence, sentence};
+use crate::model::{Part, Sentence, Severity, sentence};
 use crate::ops::Progress;
 use crate::ops::journal::OperationOutcome;
 use crate::ops::journal::operation::{Operation, StepState};
@@ -137,10 +137,10 @@ pub fn split_result(state: &State, operation: &Operation) -> (StyledLine, Option
 
 fn outcome_and_details(state: &State, operation: &Operation) -> Option<[StyledLine; 2]> {
     let (end, _) = operation.end.as_ref()?;
-    let style = match end {
-        OperationOutcome::Done if operation.held_snapshot().is_none() => OK,
-        OperationOutcome::Done | OperationOutcome::StoppedByUser(_) => WARNING,
-        _ => CRITICAL,
+    let style = match end.severity() {
+        Severity::Note if operation.held_snapshot().is_none() => OK,
+        Severity::Note | Severity::Warning => WARNING,
+        Severity::Critical => CRITICAL,
     };
     let mut parts = result(state, end, operation).into_iter().map(|part| render_stored(state, part));
     let outcome = styled(parts.next(), style);
