@@ -223,6 +223,11 @@ impl Signal {
         if is_stall { Some(Severity::Critical) } else { self.limits.severity(number) }
     }
 
+    /// Returns whether a value is five times what etcd recommends, or more.
+    pub(crate) fn is_far_above_note(&self, number: f64) -> bool {
+        number >= 5.0 * self.limits.note
+    }
+
     /// Returns whether both ends of a link count the same events.
     pub fn is_of_link(&self) -> bool {
         self.scope == Scope::Link

@@ -11,9 +11,6 @@ use crate::model::cluster::quota_severity;
 use crate::model::units::{percent, quantity, thousands};
 use crate::model::{MemberView, Severity};
 
-/// A value this many times above etcd's recommendation is yellow.
-const HIGH_FACTOR: f64 = 5.0;
-
 /// Returns a dash for an unknown value.
 pub fn value(value: Option<impl ToString>) -> StyledLine {
     match value {
@@ -39,7 +36,7 @@ pub fn find_signal(name: &str) -> Option<&'static Signal> {
 pub fn with_severity(signal: &Signal, number: f64, text: impl Display) -> StyledLine {
     let (symbol, style) = match signal.severity_of(number) {
         None => (" ", PLAIN),
-        Some(Severity::Note) if number >= signal.limits.note * HIGH_FACTOR => ("•", WARNING),
+        Some(Severity::Note) if signal.is_far_above_note(number) => ("•", WARNING),
         Some(Severity::Note) => ("•", PLAIN),
         Some(severity) => (Mark::from(severity).symbol(), Mark::from(severity).style()),
     };
