@@ -55,11 +55,9 @@ pub fn raise_probe() -> NextStep {
 
 /// Returns the steps after the probe has refused or stopped a plan.
 pub fn advise_on_probe() -> NextStep {
-    Change::new(
-        "raise failureThreshold of the livenessProbe on each member in turn, and run the same command again",
-    )
-    .measured()
-    .then(ignore_probe(None))
+    Change::new("raise failureThreshold of the livenessProbe on each member in turn, and try again")
+        .measured()
+        .then(ignore_probe(None))
 }
 
 /// `arguments` are those of etcdtop without the flag. `None` stands for the command that the user has run.
@@ -68,7 +66,7 @@ pub fn ignore_probe(arguments: Option<&str>) -> NextStep {
         Some(arguments) => Change::new("accept that etcd may be killed")
             .by_etcdtop(format!("{arguments} {IGNORE_PROBE_FLAG}")),
         None => Change::new(format!(
-            "accept that etcd may be killed, and run the same command with {IGNORE_PROBE_FLAG}"
+            "accept that etcd may be killed: add {IGNORE_PROBE_FLAG}, or select Liveness in the dialog"
         )),
     };
     step.only_if("if you cannot change the probe")
