@@ -174,7 +174,7 @@ fn static_pod_is_still_found_after_the_advised_stop() {
     let found =
         diagnose(m1).expect("m1 was stopped", "mv /etc/kubernetes/etcd.yaml /etc/kubernetes/manifests/");
     let result = m1.run(&format!("{} --confirm m1", found.find("gone for good").command));
-    assert!(result.contains("start etcd (mv /etc/kubernetes/etcd.yaml "), "{result}");
+    assert!(result.contains("mv /etc/kubernetes/etcd.yaml /etc/kubernetes/manifests/"), "{result}");
     // With a manifest in place, the other file is only an old copy.
     m1.write("/etc/kubernetes/manifests/etcd.yaml", "[");
     assert!(!m1.try_run("etcdtop diagnose --for 0s --explain").out.contains("mv /etc/kubernetes/etcd.yaml"));
