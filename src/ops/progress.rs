@@ -2,7 +2,7 @@
 //! The command line and the dashboard use it. No I/O.
 //!
 //! The expected duration is the time so far, plus the rest of each step that is not over, plus 0.5 s for each.
-//! It is unknown if one of those steps has no estimate.
+//! If an unfinished step has no estimate, the duration is unknown.
 //! In the progress bar, each step that takes time has the same share. A step counts at most 90% until it ends.
 //!
 //! Example: of three defragmentations of 4 s each, one is done, and one has run for 2 s.

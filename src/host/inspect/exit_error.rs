@@ -1,6 +1,6 @@
 //! Decides whether the error of etcd's last exit still applies, and what it means for a repair.
-//! [`judge_exit_error`] forgets an error that is about an earlier state. For one that remains, its part
-//! `retest.rs` tests whether the condition holds now.
+//! [`judge_exit_error`] forgets an error that is about an earlier state.
+//! If the error remains, `retest.rs` tests whether its cause still exists.
 //!
 //! An error that asks for new data leads to a repair that replaces the data. So it is forgotten if it may be
 //! about other files than those that the member has now:
@@ -78,8 +78,8 @@ pub(super) struct Present<'a> {
     pub now: Timestamp,
 }
 
-/// Drops an exit error that no longer applies. One that remains corrects the evidence for a repair, and is
-/// tested. Call it last, because it needs the other evidence in `etcd`.
+/// Drops the exit error if it no longer applies. Otherwise adds it to the evidence for a repair, and tests
+/// its cause again. Call this last, because it needs the other evidence in `etcd`.
 pub(super) fn judge_exit_error(
     host: &HostFiles,
     setup: &EtcdSetup,

@@ -218,7 +218,7 @@ fn denied_user(Entry { line, meaning, .. }: &Entry<'_>) -> Option<String> {
     Some(shortened(&line.user()?, MAX_KEY_CHARS))
 }
 
-/// Who has caused a line, and with which request.
+/// The client and the request that a log line is about.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Subject {
     is_own_call: bool,

@@ -88,7 +88,7 @@ fn visit_source(text: &str) -> FieldWrites {
 
 /// Returns the writes to a field that has the name of a field of `Finding`.
 fn edits(text: &str) -> Vec<String> {
-    /// These are no findings, and have a field with such a name.
+    /// These values are not findings, but some of their fields have the same names.
     const OTHER_OWNERS: [&str; 2] = ["self", "installation"];
     let fields =
         visit_source(&fs::read_to_string(root().join("src/diagnose/finding.rs")).unwrap()).fields_of_finding;
