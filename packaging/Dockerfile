@@ -1,9 +1,9 @@
 # An image with one static program, the certificates of public CAs and a user. It has no shell, packages or libraries.
 #
 #   make dist
-#   docker build -f packaging/Dockerfile -t etcdtop:0.2.0 .
+#   docker build -f packaging/Dockerfile -t etcdtop:0.3.0 .
 #   docker run --rm -it --network host --user 0:0 \
-#     -v /var/lib/etcdtop:/var/lib/etcdtop -v /etc/kubernetes/pki/etcd:/pki:ro etcdtop:0.2.0 \
+#     -v /var/lib/etcdtop:/var/lib/etcdtop -v /etc/kubernetes/pki/etcd:/pki:ro etcdtop:0.3.0 \
 #     --endpoints https://127.0.0.1:2379 --cacert /pki/ca.crt --cert /pki/healthcheck-client.crt --key /pki/healthcheck-client.key
 #
 # Only root can read the keys of kubeadm, so this example needs --user. The default user of the image is 65532.
@@ -11,7 +11,7 @@
 FROM scratch
 LABEL org.opencontainers.image.title="etcdtop" \
       org.opencontainers.image.description="The terminal cockpit for etcd: live health, diagnosis and safe operations" \
-      org.opencontainers.image.version="0.2.0" \
+      org.opencontainers.image.version="0.3.0" \
       org.opencontainers.image.licenses="MIT"
 # `make dist` writes this archive. It has the same program as the packages.
 ARG TARGETARCH

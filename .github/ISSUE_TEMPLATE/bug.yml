@@ -10,7 +10,7 @@ body:
     attributes:
       label: Version
       description: The output of `etcdtop --version`. For a build from source, add the commit.
-      placeholder: etcdtop 0.2.0
+      placeholder: etcdtop 0.3.0
     validations:
       required: true
   - type: input

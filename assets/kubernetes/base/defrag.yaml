@@ -80,7 +80,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: defrag
-              image: etcdtop:0.2.0
+              image: etcdtop:0.3.0
               imagePullPolicy: IfNotPresent
               args:
                 - defrag

@@ -75,7 +75,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: diagnose
-              image: etcdtop:0.2.0
+              image: etcdtop:0.3.0
               imagePullPolicy: IfNotPresent
               args:
                 - diagnose

@@ -65,7 +65,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: drill
-              image: etcdtop-drill:0.2.0
+              image: etcdtop-drill:0.3.0
               imagePullPolicy: IfNotPresent
               args:
                 - snapshot

@@ -12,7 +12,7 @@ resources:
 images:
   - name: etcdtop
     newName: etcdtop
-    newTag: 0.2.0
+    newTag: 0.3.0
   - name: etcdtop-drill
     newName: etcdtop-drill
-    newTag: 0.2.0
+    newTag: 0.3.0

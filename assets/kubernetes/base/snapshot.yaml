@@ -78,7 +78,7 @@ spec:
               type: RuntimeDefault
           containers:
             - name: save
-              image: etcdtop:0.2.0
+              image: etcdtop:0.3.0
               imagePullPolicy: IfNotPresent
               args:
                 - snapshot
