@@ -78,5 +78,8 @@ async fn list_of_50_000_leases_is_bounded() {
             .parse()
             .unwrap()
     };
-    assert!((1..=20 * calls("LeaseLeases")).contains(&calls("LeaseTimeToLive")));
+    let (lists, reads) = (calls("LeaseLeases"), calls("LeaseTimeToLive"));
+    // The test of the lease path makes the same call, each time beside a Status call.
+    let limit = 20 * lists + calls("Status");
+    assert!((1..=limit).contains(&reads), "{reads} reads for {lists} lists");
 }

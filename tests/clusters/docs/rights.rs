@@ -57,6 +57,7 @@ impl UserClient {
                 Ok(_) => true,
                 Err(e) => e.to_string().contains("permission denied"),
             },
+            "LeaseTimeToLive" => is_allowed(client.lease_time_to_live(0, None).await),
             "HashKV" => is_allowed(client.hash_kv(0).await),
             "Snapshot" => match client.snapshot().await {
                 Ok(mut stream) => is_allowed(stream.message().await),

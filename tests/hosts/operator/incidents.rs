@@ -337,7 +337,7 @@ fn key_is_empty() {
         members: 1,
         fault: |[m1, ..]| crash(m1, "cp /etc/etcd/peer.key good.key; : >/etc/etcd/peer.key"),
         cause: "a certificate or its key is not usable",
-        facts: &[("if they are not", "true")],
+        facts: &[("if either check fails", "true")],
         by_hand: &[("put back the key", "cat good.key >/etc/etcd/peer.key")],
         ..SYSTEMD
     });
