@@ -119,7 +119,7 @@ impl System {
              grep -q 'etcd-client 0' doc/etcdtop/copyright; grep -q 'GNU LESSER' doc/etcdtop/copyright",
         );
         assert_eq!(self.run("stat -c '%a %u' /etc/etcdtop/environment"), "640 0");
-        assert_eq!(self.run("ls /usr/lib/systemd/system/etcdtop-* | wc -l"), "8");
+        assert_eq!(self.run("ls /usr/lib/systemd/system/etcdtop-* | wc -l"), "9");
     }
 }
 
