@@ -107,8 +107,8 @@ impl Guest {
         self.run("systemd-run --unit load -p Restart=always load");
     }
 
-    fn put_megabytes(&self, count: u32) {
-        let put = "etcdctl --dial-timeout 60s --command-timeout 60s put large$i";
+    fn put_megabytes(&self, count: u32, flags: &str) {
+        let put = format!("etcdctl {flags} --dial-timeout 60s --command-timeout 60s put large$i");
         self.run(&format!("for i in $(seq {count}); do head -c 1000000 /dev/zero | {put}; done"));
     }
 

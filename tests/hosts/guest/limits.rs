@@ -9,6 +9,8 @@ use crate::{column, local_hosts};
 const DROP_IN: &str = "/etc/systemd/system/etcd.service.d/limit.conf";
 const CGROUP: &str = "/sys/fs/cgroup/system.slice/etcd.service";
 const MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
+const POD_FLAGS: &str = "--endpoints https://127.0.0.1:2379 --cacert /etc/kubernetes/pki/etcd/ca.crt \
+    --cert /etc/kubernetes/pki/etcd/server.crt --key /etc/kubernetes/pki/etcd/server.key";
 
 /// systemd applies the settings to the running service.
 fn set_limits(guest: &Guest, settings: &str) {
@@ -76,7 +78,7 @@ fn write_bandwidth_is_the_cause() {
 #[ignore = "make test-guest: qemu"]
 fn oom_kill_and_its_limit_are_the_cause_while_etcd_loads_again() {
     let guest = Guest::with_service();
-    guest.put_megabytes(40);
+    guest.put_megabytes(40, "");
     set_limits(&guest, "MemoryMax=48M\nRestart=always");
     guest.wait_until("systemctl show etcd -p NRestarts | grep -v =0");
     let report = expect_cause(&guest, &["OOM", "MemoryMax=48M", DROP_IN]);
@@ -87,11 +89,13 @@ fn oom_kill_and_its_limit_are_the_cause_while_etcd_loads_again() {
 #[ignore = "make test-guest: qemu"]
 fn oom_kill_of_a_pod_has_its_limit_and_each_kernel_message_once() {
     let guest = Guest::with_pod();
+    // Without data, etcd can stay below the smallest limit with which a container starts.
+    guest.put_megabytes(40, POD_FLAGS);
     guest.run(&format!(
-        "sed -i '/resources:/,/memory:/c\\    resources: {{limits: {{memory: 12Mi}}}}' {MANIFEST}"
+        "sed -i '/resources:/,/memory:/c\\    resources: {{limits: {{memory: 32Mi}}}}' {MANIFEST}"
     ));
     guest.wait_until("dmesg | grep 'Killed process .*(etcd)'");
-    let report = expect_cause(&guest, &["OOM", "12Mi", MANIFEST]);
+    let report = expect_cause(&guest, &["OOM", "32Mi", MANIFEST]);
     let messages = report["kernel_messages"].as_array().unwrap();
     assert!(
         !messages.is_empty() && messages.iter().map(|m| m["text"].to_string()).all_unique(),

@@ -15,7 +15,7 @@ fn reset(guest: &Guest) {
 #[ignore = "make test-guest: qemu"]
 fn defragmentation_is_interrupted_by_a_reset_and_its_lock_is_taken_over() {
     let guest = Guest::with_service();
-    guest.put_megabytes(20);
+    guest.put_megabytes(20, "");
     // The defragmentation then lasts until the reset, which removes the limit.
     guest.run("systemctl set-property --runtime etcd 'IOWriteBandwidthMax=/var/lib/etcd 100K'");
     guest.run("systemd-run etcdtop defrag --yes");
@@ -34,7 +34,7 @@ fn defragmentation_is_interrupted_by_a_reset_and_its_lock_is_taken_over() {
 #[ignore = "make test-guest: qemu"]
 fn reset_during_a_save_keeps_the_earlier_snapshot_and_leaves_no_partial_file() {
     let guest = Guest::with_service();
-    guest.put_megabytes(20);
+    guest.put_megabytes(20, "");
     guest.run("etcdtop snapshot save /logs/first.db");
     guest.run("systemd-run -p 'IOWriteBandwidthMax=/logs 100K' etcdtop snapshot save /logs/second.db");
     guest.wait_until("ls /logs/second.db.part");
