@@ -79,7 +79,7 @@ async fn list_of_50_000_leases_is_bounded() {
             .unwrap()
     };
     let (lists, reads) = (calls("LeaseLeases"), calls("LeaseTimeToLive"));
-    // The test of the lease path makes the same call, each time beside a Status call.
+    // The dashboard also makes this call to check the lease path. One call for each poll is allowed for that.
     let limit = 20 * lists + calls("Status");
     assert!((1..=limit).contains(&reads), "{reads} reads for {lists} lists");
 }

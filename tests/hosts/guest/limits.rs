@@ -89,7 +89,7 @@ fn oom_kill_and_its_limit_are_the_cause_while_etcd_loads_again() {
 #[ignore = "make test-guest: qemu"]
 fn oom_kill_of_a_pod_has_its_limit_and_each_kernel_message_once() {
     let guest = Guest::with_pod();
-    // Without data, etcd can stay below the smallest limit with which a container starts.
+    // Without data, etcd can run even with a limit of 12 MiB.
     guest.put_megabytes(40, POD_FLAGS);
     guest.run(&format!(
         "sed -i '/resources:/,/memory:/c\\    resources: {{limits: {{memory: 32Mi}}}}' {MANIFEST}"
