@@ -155,8 +155,7 @@ impl EndpointState {
         }
         if self.is_not(status.member_id) {
             // A load balancer, or a new member at the same address.
-            // Nothing is known about it, but the member list belongs to the cluster.
-            let list = if self.cluster() == Some(status.cluster_id) { self.list.take() } else { None };
+            let list = self.take_list_for(&status);
             self.forget();
             self.list = list;
         }
@@ -168,6 +167,19 @@ impl EndpointState {
         self.row.status = Some(status);
         self.row.status_requested_at = Some(requested_at);
         self.row.status_at = Some(at);
+    }
+
+    /// Returns the member list if it belongs to the cluster of `status`.
+    fn take_list_for(&mut self, status: &MemberStatus) -> Option<ReportedMembers> {
+        let list = self.list.take()?;
+        if self.cluster() == Some(status.cluster_id) {
+            return Some(list);
+        }
+        // After a restore, the list of the new cluster arrives before its first `Status`.
+        if !list.members.iter().any(|m| m.id == status.member_id) {
+            return None;
+        }
+        Some(ReportedMembers { applied: status.raft_applied_index, ..list })
     }
 
     fn apply_failure(&mut self, error: &EtcdError, at: Timestamp) {

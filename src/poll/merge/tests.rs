@@ -351,6 +351,19 @@ fn restored_cluster_replaces_the_old_one() {
     assert_eq!(view.leader, Some(MemberId(2)));
 }
 
+/// The list of a new connection arrives before its first `Status`.
+#[test]
+fn restored_member_keeps_only_a_list_that_names_it() {
+    for (list, expected) in [(vec![listed(7, "m1", "localhost:1")], Some(1)), (three(), None)] {
+        let mut w = TestMembers::typed(&["localhost:1"]);
+        w.responds("localhost:1", status(1, 1)).lists("localhost:1", three());
+        w.report("localhost:1", ReportBody::Failed(refused()));
+        let restored = MemberStatus { cluster_id: ClusterId(0xbee), ..status(7, 7) };
+        w.lists("localhost:1", list).responds("localhost:1", restored);
+        assert_eq!(w.0.list().map(<[_]>::len), expected);
+    }
+}
+
 #[test]
 fn https_endpoint_never_leads_to_plain_http() {
     let merger = Merger { only_tls: true, ..Merger::new(&[endpoint("https://m1:2379")]) };
