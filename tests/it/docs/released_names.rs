@@ -13,12 +13,17 @@ const DIRECTORY: &str = "tests/data/released-names";
 
 fn add_command(command: &clap::Command, path: &str, names: &mut BTreeSet<String>) {
     names.insert(format!("command {path}"));
-    for flag in command.get_arguments().filter(|flag| !flag.is_hide_set()) {
-        let longs = flag.get_long_and_visible_aliases().unwrap_or_default();
-        names.extend(longs.iter().map(|long| format!("flag {path} --{long}")));
+    for flag in command.get_arguments() {
+        // A command hides the global flags that it refuses. The other hidden flags are those of etcd's own tools.
+        if flag.is_hide_set() && flag.is_global_set() && path != "etcdtop" {
+            continue;
+        }
+        let longs = flag.get_long().into_iter().chain(flag.get_all_aliases().unwrap_or_default());
+        names.extend(longs.map(|long| format!("flag {path} --{long}")));
         names.extend(flag.get_short().map(|short| format!("flag {path} -{short}")));
     }
-    for below in command.get_subcommands().filter(|below| !below.is_hide_set()) {
+    for below in command.get_subcommands() {
+        names.extend(below.get_all_aliases().map(|alias| format!("command {path} {alias}")));
         add_command(below, &format!("{path} {}", below.get_name()), names);
     }
 }
