@@ -115,7 +115,7 @@ impl System {
              etcdtop completions bash | cmp - /usr/share/bash-completion/completions/etcdtop
              cd /usr/share; etcdtop man >/tmp/page; zcat man/man1/kubectl-etcdtop.1.gz | cmp - /tmp/page
              test -s man/man1/etcdtop-snapshot-save.1.gz; test -s doc/etcdtop/examples/kubernetes/base/defrag.yaml
-             test -s doc/etcdtop/examples/prometheus/alerts.yaml
+             test -s doc/etcdtop/examples/prometheus/alerts.yaml; test -s doc/etcdtop/assets/lab/tour.toml
              grep -q 'etcd-client 0' doc/etcdtop/copyright; grep -q 'GNU LESSER' doc/etcdtop/copyright",
         );
         assert_eq!(self.run("stat -c '%a %u' /etc/etcdtop/environment"), "640 0");
