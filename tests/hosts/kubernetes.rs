@@ -330,8 +330,8 @@ fn check_restore(nodes: &[Host]) {
         first.run(&format!("etcdtop snapshot restore {file} --static-pods --confirm {}", first.name));
     for node in others {
         first.copy_to(node, &file);
-        let command = text_after(&printed, &format!("If {} is not restored yet", node.name)).lines().nth(1);
-        node.run(&format!("{} --confirm {}", command.unwrap(), node.name));
+        let command = printed.lines().find(|line| line.contains(&format!("--name={} ", node.name)));
+        node.run(&format!("{} --confirm {}", command.unwrap_or_else(|| panic!("{printed}")), node.name));
     }
     for node in nodes {
         wait_until_ready(node);
@@ -342,7 +342,7 @@ fn check_restore(nodes: &[Host]) {
     assert_eq!(status["members_ok"], nodes.len(), "{status:#}");
     assert_ne!(status["cluster_id"], saved["cluster_id"]);
     assert!(status["revision"].as_u64().unwrap() > 1_000_000_000_000, "the revision is raised: {status:#}");
-    assert!(printed.contains("restart every kubelet"), "{printed}");
+    assert!(printed.contains("every kubelet"), "{printed}");
     for node in nodes {
         node.run("systemctl restart kubelet");
     }

@@ -53,7 +53,8 @@ pub(super) fn check_lost_quorum(nodes: &[Host], laptop: &Host) {
     let advice = findings.find(|finding| finding["next"].to_string().contains("make a new cluster"));
     let mut steps = advice.unwrap()["steps"].as_array().unwrap().iter();
     let save = steps.find(|step| step["text"].to_string().contains("save its data"));
-    laptop.run(&format!("{} /root/store.db", save.unwrap()["command"].as_str().unwrap()));
+    // Without a leader, the file is saved, but does not count as a backup.
+    laptop.try_run(&format!("{} /root/store.db", save.unwrap()["command"].as_str().unwrap())).expect_code(1);
 
     let restore = format!("{etcdtop} snapshot restore /root/store.db");
     laptop.run(&format!("({restore} --confirm store; echo $? >done) </dev/null >restore.log 2>&1 &"));
