@@ -73,8 +73,8 @@ impl Collector {
     /// Polls once, and reads what takes no longer than [`HOST_TIMEOUT`].
     pub async fn once(settings: &Settings, options: PollOptions, reach: Reach) -> Result<Self> {
         let mut collector = Self::start(settings, options).await?;
-        print_endpoint_hint(settings, &collector.view);
         collector.read_sources(reach, HOST_TIMEOUT).await;
+        print_endpoint_hint(settings, &collector.view);
         Ok(collector)
     }
 

@@ -108,7 +108,6 @@ pub async fn observe<'k>(
     }
     let dialer = options.dialer.clone();
     let mut collector = Collector::start(settings, options).await?;
-    notes.extend(endpoint_hint(settings, &collector.view));
     collector.follow_lease_path(reach);
     let poll = collector.poll.handle();
     let lister = SnapshotLister::new(poll.clone());
@@ -128,6 +127,7 @@ pub async fn observe<'k>(
             .wrap_err("the change was not accepted")?;
     }
     collector.read_sources(reach, Duration::MAX).await;
+    notes.extend(endpoint_hint(settings, &collector.view));
     collector.follow_usage(HOST_TIMEOUT).await;
     collector.wait_for_lease_path().await;
     let view = &collector.view;

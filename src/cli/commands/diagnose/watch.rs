@@ -106,9 +106,9 @@ pub(super) async fn watch(
 ) -> Result<Exit> {
     let options = PollOptions::discover(settings, access).await?;
     let mut collector = Collector::start(settings, options).await?;
-    notes.extend(endpoint_hint(settings, &collector.view));
     collector.follow_lease_path(Reach::ClusterAndHost);
     collector.read_sources(Reach::ClusterAndHost, HOST_TIMEOUT).await;
+    notes.extend(endpoint_hint(settings, &collector.view));
     let poll = collector.poll.handle();
     let mut views = collector.poll.views();
     let _host_task = poll.follow_host(HostDemand::Findings);
