@@ -249,6 +249,12 @@ fn files_of_the_release_agree_with_each_other() {
         assert!(["etcd-client", "ring", "glibc"].iter().all(|name| listed.contains(name)), "{listed:?}");
         assert!(!listed.contains(&"insta") && !text.contains(env!("CARGO_MANIFEST_DIR")));
     }
-    let size = file(&format!("etcdtop-{VERSION}-x86_64-unknown-linux-gnu.tar.xz")).metadata().unwrap().len();
+}
+
+#[test]
+#[ignore = "make test-dist: packages"]
+fn download_is_within_its_budget() {
+    let file = format!("target/packages/etcdtop-{VERSION}-x86_64-unknown-linux-gnu.tar.xz");
+    let size = repository_file(&file).metadata().unwrap().len();
     assert!(size <= 8_000_000, "the download has {size} bytes");
 }
