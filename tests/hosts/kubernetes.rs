@@ -342,7 +342,7 @@ fn check_restore(nodes: &[Host]) {
     assert_eq!(status["members_ok"], nodes.len(), "{status:#}");
     assert_ne!(status["cluster_id"], saved["cluster_id"]);
     assert!(status["revision"].as_u64().unwrap() > 1_000_000_000_000, "the revision is raised: {status:#}");
-    assert!(printed.contains("every kubelet"), "{printed}");
+    assert!(printed.contains("Restart every kubelet"), "{printed}");
     for node in nodes {
         node.run("systemctl restart kubelet");
     }
