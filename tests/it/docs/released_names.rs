@@ -18,6 +18,11 @@ fn add_command(command: &clap::Command, path: &str, names: &mut BTreeSet<String>
         if flag.is_hide_set() && flag.is_global_set() && path != "etcdtop" {
             continue;
         }
+        // `endpoint` takes its subcommands as values.
+        if flag.is_positional() {
+            let values = flag.get_possible_values();
+            names.extend(values.iter().map(|value| format!("command {path} {}", value.get_name())));
+        }
         let longs = flag.get_long().into_iter().chain(flag.get_all_aliases().unwrap_or_default());
         names.extend(longs.map(|long| format!("flag {path} --{long}")));
         names.extend(flag.get_short().map(|short| format!("flag {path} -{short}")));
@@ -38,6 +43,9 @@ fn current_names() -> BTreeSet<String> {
             names.extend(quoted_names(&row[0]).map(|field| format!("json {document} {field}")));
         }
     }
+    let manual = page("guides/automation.md");
+    let common_labels = manual.lines().find(|line| line.starts_with("The metrics have the labels")).unwrap();
+    names.extend(quoted_names(common_labels).map(|label| format!("metric * {label}")));
     for row in table("metrics") {
         let metric = quoted_names(&row[0]).next().unwrap();
         let labels = row.get(2).into_iter().flat_map(|cell| quoted_names(cell));
