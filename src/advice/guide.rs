@@ -10,6 +10,7 @@ use crate::model::Sentence;
 // The paths fit the repository, and `/usr/share/doc` of a package.
 pub(crate) const FAILING_CLIENT: Means =
     Means::Link("etcdtop/docs/runbooks/triage.md#the-cluster-is-healthy-and-a-client-fails");
+pub(crate) const LIVE_KEYS: Means = Means::Link("etcdtop/docs/runbooks/nospace.md#live-keys-fill-the-quota");
 pub(crate) const MOVE_DATA: Means = Means::Link("etcdtop/docs/runbooks/move-the-data.md");
 pub(crate) const RAISE_QUOTA: Means = Means::Link("etcdtop/docs/runbooks/nospace.md#raise-the-quota");
 pub(crate) const RESTORE: Means = Means::Link("etcdtop/docs/runbooks/restore.md");

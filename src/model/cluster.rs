@@ -34,6 +34,8 @@ use crate::model::{Part, Sentence, Severity, sentence};
 /// Under NOSPACE, a db counts as full from this share of its quota on.
 /// The rest is room for writes until the user acts.
 pub(crate) const FULL_SHARE: f64 = 0.9;
+/// From this share of the quota in use, the data explains a NOSPACE alarm better than the free pages do.
+pub(crate) const MOSTLY_IN_USE: f64 = 0.5;
 /// Db size above which a finding is a warning, in percent of the quota. From etcd-defrag.
 pub(crate) const QUOTA_WARNING: u8 = 80;
 /// Critical db size, in percent of the quota. From etcd's alert `etcdDatabaseQuotaLowSpace`.

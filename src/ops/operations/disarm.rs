@@ -7,13 +7,15 @@
 //!    A member that does not respond, or has an unknown quota, only gets a warning.
 //!
 //! Example: the db of m2 still has the size of its quota, but only a tenth is in use. The plan is blocked,
-//! and advises a defragmentation.
+//! and advises a defragmentation. With half of the quota in use, it advises a compaction too.
 
 use crate::advice::change::Change;
 use crate::advice::cluster::advise_on_hidden;
+use crate::advice::guide::LIVE_KEYS;
 use crate::advice::next_step::NextStep;
 use crate::etcd::EtcdError;
 use crate::etcd::mutate::CALL_TIMEOUT;
+use crate::model::cluster::MOSTLY_IN_USE;
 use crate::model::units::percent;
 use crate::model::{
     AlarmKind, Bytes, ClusterEvidence, ClusterId, ClusterView, MemberId, MemberState, MemberView, Part,
@@ -250,9 +252,7 @@ pub fn check_before(
         reason.push("; a learner cannot be defragmented");
         evidence.installation().learner_advice(Change::new("promote it or remove it")).measured()
     } else if in_use.share_of(quota) < below {
-        Change::new("defragment all members first")
-            .by_shell(evidence.connection.etcdtop("defrag --auto-disarm"))
-            .measured()
+        advise_on_free_pages(evidence, in_use.share_of(quota))
     } else if !is_defragmented && may_be_in_use_stale(m) && recovery_command(evidence).is_none() {
         advise_on_full_quota(
             evidence,
@@ -271,9 +271,21 @@ pub fn check_before(
     failed(reason, next.with_flags(&evidence.connection))
 }
 
+/// Old revisions that stay would leave little room, and the alarm would return soon.
+fn advise_on_free_pages(evidence: &ClusterEvidence, share_in_use: f64) -> NextStep {
+    if share_in_use >= MOSTLY_IN_USE
+        && let Some(command) = recovery_command(evidence)
+    {
+        return Change::new("compact, defragment and disarm").by_shell(command).measured();
+    }
+    Change::new("defragment all members first")
+        .by_shell(evidence.connection.etcdtop("defrag --auto-disarm"))
+        .measured()
+}
+
 /// `first` frees space without deleting a key.
 pub fn advise_on_full_quota(evidence: &ClusterEvidence, first: Option<NextStep>) -> NextStep {
-    let last = evidence.quota_advice(Change::new("delete keys, or raise the quota").measured());
+    let last = evidence.quota_advice(Change::new("delete keys, or raise the quota").by(LIVE_KEYS).measured());
     match first {
         Some(first) => first.then(last.only_if("if that frees too little")),
         None => last,

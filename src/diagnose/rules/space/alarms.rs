@@ -28,15 +28,15 @@ use super::live_keys;
 use super::quota::{
     QUOTA_SETTINGS, QuotaUse, advise_on_space, describe_free_pages, describe_sizes, full_db, is_write_load,
 };
-use super::retention::{self, FULL_IN_USE, LongRetention, MOSTLY_IN_USE};
+use super::retention::{self, FULL_IN_USE, LongRetention};
 use crate::advice::change::{Change, harmless};
-use crate::advice::guide::RAISE_QUOTA;
 use crate::advice::liveness::{ignore_probe, raise_probe};
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::SizeThreshold::PercentOfQuota;
 use crate::diagnose::finding::{Finding, FindingKind, Layer, Pane, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
+use crate::model::cluster::MOSTLY_IN_USE;
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
 use crate::model::cluster::stall_forecast::StallForecast;
 use crate::model::log::Cause;
@@ -253,8 +253,7 @@ fn advise_on_too_much_data(input: &Evidence<'_>, db: &QuotaUse<'_>) -> Option<No
     }
     if let Some(keys) = live_keys::find(input, in_use) {
         if share_in_use < FULL_IN_USE && !has_returned(input) {
-            let next = live_keys::recover()
-                .then(live_keys::make_room().by(RAISE_QUOTA).only_if("if the db fills again"));
+            let next = live_keys::recover().then(live_keys::make_room().only_if("if the db fills again"));
             let mut effect = sentence!("puts fail; {}", db.describe_use(in_use));
             if !keys.groups.is_empty() {
                 effect = sentence!("{}; of the keys, {}", effect, keys.groups.join(", "));

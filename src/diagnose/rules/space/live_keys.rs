@@ -15,6 +15,7 @@ use std::cmp::Reverse;
 use itertools::Itertools;
 
 use crate::advice::change::{Change, harmless};
+use crate::advice::guide::LIVE_KEYS;
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::model::keys::{KeyGroup, KeyLevel, KeySizes, SizeEstimate};
@@ -55,7 +56,7 @@ impl LiveKeys {
 }
 
 pub fn make_room() -> Change {
-    Change::new("raise the quota, or delete keys that you do not need")
+    Change::new("raise the quota, or delete keys that you do not need").by(LIVE_KEYS)
 }
 
 /// Returns the step for a NOSPACE alarm.

@@ -17,9 +17,9 @@
 use itertools::Itertools;
 
 use super::live_keys;
-use super::retention::{self, FULL_IN_USE, LongRetention, MOSTLY_IN_USE};
+use super::retention::{self, FULL_IN_USE, LongRetention};
 use crate::advice::change::{Change, harmless};
-use crate::advice::guide::RAISE_QUOTA;
+use crate::advice::guide::{LIVE_KEYS, RAISE_QUOTA};
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::SizeThreshold::PercentOfQuota;
@@ -28,7 +28,7 @@ use crate::diagnose::finding::{Finding, FindingKind, Layer, MemberKey, Onset, Pa
 use crate::diagnose::history::forecast::{AHEAD, forecast};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, has_unhealthy_member};
 use crate::diagnose::signals::thresholds::to_share;
-use crate::model::cluster::{FULL_SHARE, QUOTA_CRITICAL, QUOTA_WARNING, quota_severity};
+use crate::model::cluster::{FULL_SHARE, MOSTLY_IN_USE, QUOTA_CRITICAL, QUOTA_WARNING, quota_severity};
 use crate::model::host::clients::ClientOrder;
 use crate::model::{Bytes, ClusterView, MemberView, Part, Quota, Sentence, Severity, sentence};
 
@@ -173,7 +173,8 @@ pub(super) fn advise_on_space(input: &Evidence<'_>, db: &QuotaUse<'_>) -> NextSt
     if let Some(LongRetention { cause, remedy }) = retention::find(input) {
         return compact.then(harmless!("keep fewer revisions: {cause}")).then(remedy.measured());
     }
-    let make_room = Change::new("delete keys or raise the quota").only_if("if that frees little");
+    let make_room =
+        Change::new("delete keys or raise the quota").by(LIVE_KEYS).only_if("if that frees little");
     input.view.quota_advice(compact.then(make_room))
 }
 

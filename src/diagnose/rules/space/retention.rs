@@ -9,6 +9,7 @@ use crate::advice::change::Change;
 use crate::advice::next_step::Action;
 use crate::advice::setting::AdvisedSetting;
 use crate::diagnose::evidence::Evidence;
+use crate::model::cluster::MOSTLY_IN_USE;
 use crate::model::cluster::upgrade::minor_of;
 use crate::model::host::{Retention, is_zero};
 use crate::model::keys::revisions::revisions_to_keep;
@@ -16,8 +17,6 @@ use crate::model::units::{age, thousands, time_between};
 
 /// From this share of the quota in use, a defragmentation alone does not help.
 pub const FULL_IN_USE: f64 = 0.8;
-/// From this share on, the data explains a NOSPACE alarm better than the free pages do.
-pub const MOSTLY_IN_USE: f64 = 0.5;
 /// A suggested retention needs this share of the quota.
 /// Between two compactions, etcd keeps up to twice as much.
 const GOOD_SHARE: f64 = 0.25;
