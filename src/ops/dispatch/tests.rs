@@ -160,10 +160,10 @@ fn nospace_is_only_disarmed_below_the_quota() {
     };
     assert_eq!(check(&with_sizes(899, 100)), Met);
     assert!(
-        matches!(check(&with_sizes(900, 100)), Failed(s) if s.to_string().contains("defrag --auto-disarm"))
+        matches!(check(&with_sizes(900, 499)), Failed(s) if s.to_string().contains("defrag --auto-disarm"))
     );
     // A defragmentation alone would leave little room, so the alarm would return soon.
-    let mut mostly_in_use = with_sizes(990, 850);
+    let mut mostly_in_use = with_sizes(990, 500);
     assert!(matches!(check(&mostly_in_use), Failed(s) if s.to_string().contains("recover nospace")));
     mostly_in_use.compact_revision = mostly_in_use.revision;
     assert!(matches!(check(&mostly_in_use), Failed(s) if s.to_string().contains("defrag --auto-disarm")));
