@@ -1,8 +1,11 @@
 //! Installs the files of `make dist` on systems without a compiler, uses a TLS cluster by its DNS name, and removes them.
 
+use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
+use itertools::Itertools;
 use serde_json::Value;
 
 use crate::etcd_hosts::EtcdHosts;
@@ -115,11 +118,29 @@ impl System {
              etcdtop completions bash | cmp - /usr/share/bash-completion/completions/etcdtop
              cd /usr/share; etcdtop man >/tmp/page; zcat man/man1/kubectl-etcdtop.1.gz | cmp - /tmp/page
              test -s man/man1/etcdtop-snapshot-save.1.gz; test -s doc/etcdtop/examples/kubernetes/base/defrag.yaml
-             test -s doc/etcdtop/examples/prometheus/alerts.yaml; test -s doc/etcdtop/assets/lab/tour.toml
+             test -s doc/etcdtop/examples/prometheus/alerts.yaml
              grep -q 'etcd-client 0' doc/etcdtop/copyright; grep -q 'GNU LESSER' doc/etcdtop/copyright",
         );
         assert_eq!(self.run("stat -c '%a %u' /etc/etcdtop/environment"), "640 0");
         assert_eq!(self.run("ls /usr/lib/systemd/system/etcdtop-* | wc -l"), "9");
+        self.check_links_of_manual();
+    }
+
+    /// The links for contributors need a clone.
+    #[track_caller]
+    fn check_links_of_manual(&self) {
+        let pages = ["README.md", "docs/README.md", "docs/*/*.md"];
+        let pages = pages.map(|page| format!("/system/usr/share/doc/etcdtop/{page}")).join(" ");
+        let links = self.host.run(&format!("grep -o ']([^)#:]*[)#]' {pages}"));
+        let mut targets = BTreeSet::new();
+        for line in links.lines() {
+            let (page, link) = line.split_once(":](").unwrap();
+            if !link.contains("/src/") && !link.contains("CONTRIBUTING.md") {
+                targets.insert(Path::new(page).with_file_name(link.trim_end_matches([')', '#'])));
+            }
+        }
+        assert!(targets.len() > 50, "{targets:?}");
+        self.host.run(&format!("ls -d {}", targets.iter().map(|path| path.display()).join(" ")));
     }
 }
 
