@@ -1,12 +1,14 @@
 //! Turns a request into an operation that can be started: view, plan, confirmation, journal and locks.
 //! It changes nothing in the cluster except the lock.
 
+use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::sync::Arc;
 use std::time::Duration;
 
 use color_eyre::Result;
 use itertools::Itertools;
+use jiff::Timestamp;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -29,7 +31,7 @@ use crate::dashboard::state::ActionId;
 use crate::diagnose::Diagnoser;
 use crate::etcd::Dialer;
 use crate::model::units::short_duration;
-use crate::model::{ClusterEvidence, ClusterView, Sentence, sentence};
+use crate::model::{ClusterEvidence, ClusterView, MemberView, Sentence, sentence};
 use crate::ops::engine::launch::{self, PreparedOperation, access_mode};
 use crate::ops::journal::history::OperationHistory;
 use crate::ops::journal::other_operation::{LockStatus, read_lock};
@@ -51,7 +53,7 @@ const STEADY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The check of a stopped member can take minutes, and must not delay a backup or a move of the leader.
 const INSPECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Even a dry run waits for this many polls before an unknown lag blocks its plan.
-const LAG_POLLS: u32 = 5;
+const LAG_POLLS: usize = 5;
 /// How long a snapshot waits for another process of this host that saves one. A large db adds to it.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -239,7 +241,7 @@ async fn plan_when_steady(
     let lister = SnapshotLister::new(poll.handle());
     let mut until = Instant::now() + if command.args.run.dry_run { Duration::ZERO } else { STEADY_TIMEOUT };
     let mut reported = Sentence::default();
-    let mut lag_polls = 0;
+    let mut lag_wait = LagWait::default();
     let mut can_wait_for_job = other_job::can_wait(command, request);
     poll.handle().probe_role().await;
     loop {
@@ -261,11 +263,8 @@ async fn plan_when_steady(
         if !is_refused {
             return Ok(made?);
         }
-        if awaits_lag(&view) && lag_polls < LAG_POLLS {
-            lag_polls += 1;
-            if views.changed().await.is_ok() {
-                continue;
-            }
+        if lag_wait.needs_next_view(&view) && views.changed().await.is_ok() {
+            continue;
         }
         let Condition::NotYet(Refusal { reason, .. }) = conditions::is_steady(&view) else {
             return Ok(made?);
@@ -331,9 +330,22 @@ async fn add_stall_evidence(poll: &PollHandle, evidence: Arc<ClusterEvidence>) -
 }
 
 /// One late response leaves the lag of a healthy voter unknown until the next poll.
-fn awaits_lag(evidence: &ClusterEvidence) -> bool {
-    evidence.responding().any(|m| m.id == evidence.leader)
-        && evidence.voters().any(|m| m.state.is_healthy() && conditions::lag(evidence, m).is_none())
+#[derive(Default)]
+struct LagWait {
+    /// One poll can give several views, so the times of the leader's `Status` count the polls.
+    polls: BTreeSet<Timestamp>,
+}
+
+impl LagWait {
+    fn needs_next_view(&mut self, evidence: &ClusterEvidence) -> bool {
+        let leader = evidence.responding().find(|m| m.id == evidence.leader);
+        let Some(polled_at) = leader.and_then(MemberView::status_time) else { return false };
+        if !evidence.voters().any(|m| m.state.is_healthy() && conditions::lag(evidence, m).is_none()) {
+            return false;
+        }
+        self.polls.insert(polled_at);
+        self.polls.len() <= LAG_POLLS
+    }
 }
 
 async fn plan(
@@ -411,6 +423,26 @@ async fn plan(
 mod tests {
     use super::*;
     use crate::ops::journal::history::PastOperation;
+    use crate::testing::{healthy, test_time};
+
+    #[test]
+    fn wait_for_an_unknown_lag_counts_polls_and_not_views() {
+        let mut wait = LagWait::default();
+        let mut view = healthy(3);
+        assert!(!wait.needs_next_view(&view));
+        for poll in 1..=LAG_POLLS + 1 {
+            for (index, m) in view.members.iter_mut().enumerate() {
+                let is_late = index == 2;
+                let at = test_time() + Duration::from_secs(2 * poll as u64 + u64::from(is_late));
+                m.status_requested_at = Some(at);
+                m.status_at = Some(at);
+                m.lag = None;
+            }
+            for _ in 0..10 {
+                assert_eq!(wait.needs_next_view(&view), poll <= LAG_POLLS, "{poll}");
+            }
+        }
+    }
 
     #[test]
     fn interrupted_operation_is_reported_even_if_it_may_not_be_resumable() {
