@@ -271,7 +271,7 @@ pub fn check_before(
     failed(reason, next.with_flags(&evidence.connection))
 }
 
-/// Old revisions that stay would leave little room, and the alarm would return soon.
+/// A defragmentation keeps old revisions. If they fill much of the quota, the alarm returns early.
 fn advise_on_free_pages(evidence: &ClusterEvidence, share_in_use: f64) -> NextStep {
     if share_in_use >= MOSTLY_IN_USE
         && let Some(command) = recovery_command(evidence)
