@@ -10,7 +10,7 @@ use itertools::Itertools;
 
 use crate::common::pty::Pty;
 use crate::support::capacity::reserve_blocking;
-use Move::{Act, Look, Menu, Plan, See, Select, Shell};
+use Move::{Act, Filter, Look, Menu, Plan, See, SeeNewLeader, Select, Shell};
 
 const DOWN: &str = "\x1b[B";
 /// The lease of one lesson lasts 45 s.
@@ -18,12 +18,16 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy, Debug)]
 enum Move {
-    /// Runs the action of `A` whose title starts with this text. `{leader}` is the leader before the first such action.
+    /// Runs the action of `A` whose title starts with this text. `{leader}` is the leader at the time of `Filter`.
     Act(&'static str),
     /// Presses this key, and finds this text.
     Look(&'static str, &'static str),
     /// Finds this text without a key.
     See(&'static str),
+    /// Filters the list for this text.
+    Filter(&'static str),
+    /// Finds the election of another member than `{leader}` in the last row of the log.
+    SeeNewLeader,
     /// Presses `n` until the selected row has this text.
     Select(&'static str),
     /// Opens a plan with this key, types this text, and confirms it.
@@ -40,7 +44,7 @@ fn moves_of(lesson: &str) -> &'static [&'static [Move]] {
     match lesson {
         "tour" => &[
             &[Act("put"), Look("7", "Revisions")],
-            &[Look("4", "Log"), Act("make m2"), See("became leader at term")],
+            &[Look("4", "Log"), Filter("became leader"), Act("make m2"), SeeNewLeader],
             &[Act("stop m3"), Act("put"), Act("start m3"), See("step 4 of"), Look("7", "ello=world")],
             &[Act("compact"), Look("7", "Revisions")],
         ],
@@ -54,8 +58,9 @@ fn moves_of(lesson: &str) -> &'static [&'static [Move]] {
             &[Act("start m1"), See("new leader")],
             &[
                 Look("4", "Log"),
+                Filter("became leader"),
                 Act("make {leader} hang"),
-                See("became leader at term"),
+                SeeNewLeader,
                 Look("1", "timeout"),
             ],
             &[Act("resume {leader}"), Look("7", "★ hung"), See("follows")],
@@ -163,20 +168,22 @@ impl Student {
     fn press(&mut self, key: &str) {
         let step = &self.lesson.texts.steps[self.step];
         let texts = step.hints.iter().chain([&step.task, &step.where_to_look]).join(" ");
-        let mut words = texts.split(|c: char| !c.is_alphanumeric() && c != '!');
+        let mut words = texts.split(|c: char| !c.is_alphanumeric() && !"!/".contains(c));
         assert!(words.contains(&key), "step {} does not name the key {key}", self.step + 1);
         self.p.keys(key);
     }
 
     fn make(&mut self, next: Move) {
         match next {
-            Act(title) => {
-                if title.contains("{leader}") && self.leader.is_empty() {
-                    let screen = self.p.wait(" leader m");
-                    self.leader = screen.split_once(" leader ").unwrap().1[..2].into();
-                }
-                self.act(&title.replace("{leader}", &self.leader));
+            Act(title) => self.act(&title.replace("{leader}", &self.leader)),
+            Filter(text) => {
+                self.press("/");
+                self.p.keys(&format!("{text}\r"));
+                let screen = self.p.wait_until("the leader", |screen| leader_in_header(screen).is_some());
+                self.leader = leader_in_header(&screen).unwrap().into();
+                self.see_last_election(|winner| winner == self.leader);
             }
+            SeeNewLeader => self.see_last_election(|winner| winner != self.leader),
             Look(key, text) => {
                 self.press(key);
                 self.see(text);
@@ -209,6 +216,14 @@ impl Student {
         let is_pointer =
             |row: &str| ["│ ▸ ", "│ look at ", " 1 Overview "].iter().any(|s| row.starts_with(s));
         self.p.wait_until(text, |screen| screen.lines().any(|row| row.contains(text) && !is_pointer(row)));
+    }
+
+    fn see_last_election(&self, is_expected: impl Fn(&str) -> bool) {
+        self.p.wait_until("the election in the last row", |screen| {
+            let selected = screen.lines().find(|row| row.starts_with("│▸"));
+            let before = selected.and_then(|row| row.split_once(" became leader at term"));
+            before.and_then(|(before, _)| before.rsplit(' ').next()).is_some_and(&is_expected)
+        });
     }
 
     fn act(&mut self, title: &str) {
@@ -266,6 +281,10 @@ impl Student {
         self.p.send(&format!("{commands}\nexit\n"));
         self.p.wait("Coach: ");
     }
+}
+
+fn leader_in_header(screen: &str) -> Option<&str> {
+    screen.lines().find_map(|row| row.strip_prefix(" leader ")?.split(',').next())
 }
 
 fn play(lesson: &'static Scenario) {
