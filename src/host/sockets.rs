@@ -4,10 +4,11 @@ use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::Path;
 
+use itertools::Itertools;
 use procfs_core::FromReadSI;
 use procfs_core::net::{TcpNetEntries, TcpState};
 
-use super::files::{HostFiles, entries, read_text};
+use super::files::{HostFiles, read_text};
 use super::process::procfs::{HostProcess, SYSTEM, is_server_name};
 use crate::os::files;
 
@@ -22,9 +23,25 @@ pub(super) struct TcpSocket {
 
 /// Returns the sockets in the network namespace of the process with this directory in `/proc`.
 pub(super) fn tcp_sockets(process: &Path) -> Vec<TcpSocket> {
+    read_tables(process).flat_map(|table| parse_sockets(&table)).collect()
+}
+
+fn read_tables(process: &Path) -> impl Iterator<Item = String> {
     // A user with many sockets must not hide them behind a size limit.
     let files = ["net/tcp", "net/tcp6"].iter().filter_map(|table| files::open(process.join(table)).ok());
-    files.flat_map(io::read_to_string).flat_map(|table| parse_sockets(&table)).collect()
+    files.flat_map(io::read_to_string)
+}
+
+/// Returns the sockets of this host that have one of these ports at either end. It parses only their rows.
+fn sockets_with_ports(ports: [u16; 2]) -> Vec<TcpSocket> {
+    let [a, b] = ports.map(|port| format!(":{port:04X} "));
+    let mut sockets = Vec::new();
+    for table in read_tables(Path::new("/proc/self")) {
+        let Some((header, rows)) = table.split_once('\n') else { continue };
+        let rows = rows.lines().filter(|row| row.contains(&a) || row.contains(&b)).join("\n");
+        sockets.extend(parse_sockets(&format!("{header}\n{rows}")));
+    }
+    sockets
 }
 
 /// Returns the listening sockets in the network of this host.
@@ -90,13 +107,12 @@ pub fn server_user(client: SocketAddr, server: SocketAddr) -> io::Result<Option<
 
 /// Returns whether the etcd that listens at `listener` has the socket with the local address `socket`.
 pub(crate) fn has_socket_of_listener(socket: SocketAddr, listener: SocketAddr) -> bool {
-    let all = tcp_sockets(Path::new("/proc/self"));
+    let all = sockets_with_ports([socket.port(), listener.port()]);
     let inodes = [(socket, false), (listener, true)].map(|(address, is_listening)| {
         Some(all.iter().find(|s| s.local == address && s.is_listening == is_listening)?.inode)
     });
     let [Some(socket), Some(listener)] = inodes else { return false };
-    let processes = entries(Path::new("/proc")).filter_map(HostProcess::from_directory);
-    let mut of_servers = processes.filter(|p| is_server_name(&p.name)).map(|p| p.sockets());
+    let mut of_servers = HostProcess::find(is_server_name).into_iter().map(|p| p.sockets());
     of_servers.any(|own| own.contains(&socket) && own.contains(&listener))
 }
 
@@ -153,6 +169,15 @@ mod tests {
             assert_eq!(user(), own, "without a listener, and half closed");
             assert!(is_address_in_use(server.local_addr().unwrap()));
         }
+    }
+
+    #[test]
+    fn only_sockets_with_the_given_ports_are_listed() {
+        let listeners = [(); 3].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+        let addresses = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
+        let found = sockets_with_ports([addresses[0].port(), addresses[1].port()]);
+        let is_listed = |address| found.iter().any(|s| s.local == address && s.is_listening);
+        assert_eq!(addresses.map(is_listed), [true, true, false]);
     }
 
     /// etcd without a quorum accepts no connection, and our TLS handshake times out before the search for it.

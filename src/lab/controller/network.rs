@@ -6,18 +6,18 @@
 //! probe without the header, so the proxy reads on until it finds one. A forwarded lease call never has the
 //! header. For a delay, the proxy asks the kernel which member owns its socket.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
-use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::sync::{Mutex, mpsc, watch};
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::host::has_socket_of_listener;
 use crate::lab::scenario::ProxyMode;
@@ -28,6 +28,8 @@ use crate::sandbox::free_ports;
 const START_INTERVAL: Duration = Duration::from_millis(50);
 /// A proxy checks this often whether its member has stopped, and also after the end of each connection.
 const STOP_INTERVAL: Duration = Duration::from_secs(1);
+/// A sender waits while this many of its reads are delayed, as it does with a full TCP window.
+const MAX_READS_IN_FLIGHT: usize = 256;
 
 /// A peer has an index in the lab and an id that it sends.
 type PeerId = (usize, MemberId);
@@ -47,15 +49,27 @@ enum PortKind {
     Client,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Direction {
+    Requests,
+    Responses,
+}
+
 struct ProxiedConnection {
     /// Index of the member behind the proxy.
     to: usize,
     /// Member that dialled, as soon as it is known. Clients never send an id.
     from: OnceLock<MemberId>,
     port: PortKind,
+    client: SocketAddr,
+    tested_senders: Mutex<BTreeSet<MemberId>>,
 }
 
 impl ProxiedConnection {
+    fn new(client: SocketAddr, to: usize, port: PortKind) -> Self {
+        Self { to, from: OnceLock::new(), port, client, tested_senders: Mutex::default() }
+    }
+
     fn learn_sender(&self, request: &[u8]) {
         if self.port == PortKind::Peer
             && self.from.get().is_none()
@@ -66,13 +80,19 @@ impl ProxiedConnection {
         }
     }
 
-    fn learn_lease_sender(&self, request: &[u8], client: SocketAddr, faults: &NetworkFaults) {
+    /// With many sockets, the kernel needs longer than a slow round trip. So it is asked only once for each
+    /// member, and on another thread. Otherwise the calls of healthy members would be slow too.
+    async fn learn_lease_sender(&self, request: &[u8], faults: &watch::Receiver<NetworkFaults>) {
         if self.from.get().is_some() || !request.starts_with(b"POST /leases") {
             return;
         }
-        for (id, _) in faults.slow.values() {
-            if faults.listeners.get(id).is_some_and(|listener| has_socket_of_listener(client, *listener)) {
-                let _ = self.from.set(*id);
+        let (client, listeners) = (self.client, faults.borrow().listeners.clone());
+        let mut tested = self.tested_senders.lock().await;
+        for (id, listener) in listeners {
+            if tested.insert(id)
+                && spawn_blocking(move || has_socket_of_listener(client, listener)).await.unwrap_or(false)
+            {
+                let _ = self.from.set(id);
             }
         }
     }
@@ -194,8 +214,8 @@ async fn serve(
         let Ok(listener) = TcpListener::bind(&address).await else { continue };
         loop {
             tokio::select! {
-                Ok((stream, _)) = listener.accept() => {
-                    let connection = ProxiedConnection { to, from: OnceLock::new(), port };
+                Ok((stream, client)) = listener.accept() => {
+                    let connection = ProxiedConnection::new(client, to, port);
                     connections.spawn(forward(stream, target.clone(), connection, faults.clone()));
                     continue;
                 }
@@ -226,15 +246,10 @@ async fn forward(
     // As in etcd. Otherwise the kernel would hold small messages back.
     server.set_nodelay(true)?;
     from.set_nodelay(true)?;
-    let client = from.peer_addr()?;
-    let current = faults.clone();
     let (from_client, to_client) = from.into_split();
     let (from_server, to_server) = server.into_split();
-    let requests = copy(from_client, to_server, faults.clone(), &connection, |request| {
-        connection.learn_sender(request);
-        connection.learn_lease_sender(request, client, &current.borrow());
-    });
-    let responses = copy(from_server, to_client, faults.clone(), &connection, |_| ());
+    let requests = copy(from_client, to_server, faults.clone(), &connection, Direction::Requests);
+    let responses = copy(from_server, to_client, faults.clone(), &connection, Direction::Responses);
     let blocked = async {
         // As in a network that drops packets: nothing passes until the fault is removed. Lost data cannot be
         // repeated, so the sender must reconnect.
@@ -255,34 +270,68 @@ fn sender_id(head: &[u8]) -> Option<MemberId> {
     u64::from_str_radix(value.trim(), 16).ok().map(MemberId)
 }
 
+/// Reads on during a delay. Otherwise a message would also wait for the delay of the one before it.
 async fn copy(
-    mut from: OwnedReadHalf,
-    mut to: OwnedWriteHalf,
+    mut from: impl AsyncRead + Unpin,
+    to: impl AsyncWrite + Unpin,
+    faults: watch::Receiver<NetworkFaults>,
+    connection: &ProxiedConnection,
+    direction: Direction,
+) -> io::Result<()> {
+    let (sender, in_flight) = mpsc::channel(MAX_READS_IN_FLIGHT);
+    let mut delivery = pin!(deliver(in_flight, to, faults.clone(), connection));
+    let read = async move {
+        let mut bytes = vec![0; 32 << 10];
+        loop {
+            let n = from.read(&mut bytes).await?;
+            if direction == Direction::Requests {
+                connection.learn_sender(&bytes[..n]);
+                connection.learn_lease_sender(&bytes[..n], &faults).await;
+            }
+            if n == 0 || sender.send((Instant::now(), bytes[..n].to_vec())).await.is_err() {
+                return Ok(());
+            }
+        }
+    };
+    tokio::select! {
+        delivered = &mut delivery => delivered,
+        // What was sent before a reset still arrives.
+        read = read => delivery.await.and(read),
+    }
+}
+
+async fn deliver(
+    mut in_flight: mpsc::Receiver<(Instant, Vec<u8>)>,
+    mut to: impl AsyncWrite + Unpin,
     mut faults: watch::Receiver<NetworkFaults>,
     connection: &ProxiedConnection,
-    inspect: impl Fn(&[u8]),
 ) -> io::Result<()> {
-    let mut bytes = vec![0; 32 << 10];
-    loop {
-        let n = from.read(&mut bytes).await?;
-        if n == 0 {
-            return to.shutdown().await;
-        }
-        inspect(&bytes[..n]);
+    while let Some((read_at, bytes)) = in_flight.recv().await {
         let delay = faults.borrow_and_update().delay(connection);
         if let Some(delay) = delay {
             // The delay ends as soon as the fault is removed.
             let is_removed = faults.wait_for(|t| t.delay(connection).is_none());
-            let _ = tokio::time::timeout(delay, is_removed).await;
+            let _ = timeout_at(read_at + delay, is_removed).await;
         }
         let _ = faults.wait_for(|t| !t.blocks(connection)).await;
-        to.write_all(&bytes[..n]).await?;
+        to.write_all(&bytes).await?;
     }
+    to.shutdown().await
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn id(index: usize) -> MemberId {
+        MemberId(index as u64 + 10)
+    }
+
+    fn connection(to: usize, from: Option<usize>, port: PortKind) -> ProxiedConnection {
+        let connection = ProxiedConnection::new(([127, 0, 0, 1], 0).into(), to, port);
+        from.map(|from| connection.from.set(id(from)));
+        connection
+    }
 
     #[test]
     fn sender_is_read_from_a_peer_request() {
@@ -291,14 +340,28 @@ mod tests {
         assert_eq!(sender_id(b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n"), None);
     }
 
+    #[tokio::test]
+    async fn delayed_message_does_not_hold_up_the_next_and_all_arrive_in_order() {
+        let slow = [(0, (id(0), Duration::from_hours(1)))].into();
+        let faults = watch::Sender::new(NetworkFaults { slow, ..NetworkFaults::default() });
+        let connection = connection(0, None, PortKind::Client);
+        // The client can write a byte only after the proxy has read the one before.
+        let (mut client, from) = tokio::io::duplex(1);
+        let mut received = Vec::new();
+        let send_and_repair = async {
+            client.write_all(b"raft").await?;
+            client.shutdown().await?;
+            faults.send_replace(NetworkFaults::default());
+            Ok(())
+        };
+        let copy = copy(from, &mut received, faults.subscribe(), &connection, Direction::Requests);
+        let both = futures_util::future::try_join(copy, send_and_repair);
+        tokio::time::timeout(Duration::from_mins(1), both).await.unwrap().unwrap();
+        assert_eq!(received, b"raft");
+    }
+
     #[test]
     fn faults_of_a_member_apply_to_all_its_connections() {
-        let id = |n: usize| MemberId(n as u64 + 10);
-        let connection = |to, from: Option<usize>, port| {
-            let sender = OnceLock::new();
-            from.map(|from| sender.set(id(from)));
-            ProxiedConnection { to, from: sender, port }
-        };
         let cut_off = NetworkFaults { cut_off: [(1, id(1))].into(), ..NetworkFaults::default() };
         assert!(
             cut_off.blocks(&connection(1, Some(0), PortKind::Peer))

@@ -105,7 +105,7 @@ static WRITE: Scenario = Scenario {
         flags: &["--election-timeout=6000"],
         ..ScenarioCluster::DEFAULT
     },
-    // A put through C waits for up to six delays, and etcdctl times out after 5 s.
+    // A put through C waits for several delays, and etcdctl times out after 5 s.
     faults: &[MakeLeader(A), Slow(C, Duration::from_millis(500)), ShowDiagram(DiagramKind::Write)],
     check_symptom: check_healthy,
     goals: &[check_all_members_used, check_delayed_member_needed, check_applied],
