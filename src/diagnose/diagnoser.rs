@@ -16,7 +16,7 @@ use super::rules::all_rules;
 use super::timeline::entries::Timeline;
 use super::tracker::FindingTracker;
 use super::tracker::changes::{FindingChange, ReportedFindings};
-use super::verdict::{final_verdict, verdict};
+use super::verdict::{final_verdict, member_problem, verdict};
 use crate::model::units::time_between;
 use crate::model::{ClusterEvidence, Event, Verdict};
 
@@ -106,7 +106,10 @@ impl Diagnoser {
         self.tracker.delay(&mut found, &input);
         let shown = self.tracker.update(found, &input);
         let findings = track(&mut self.tracker, shown, &input);
-        self.history.add_problems(evidence, |m| Some(worst_problem_of(&findings, m)?.severity));
+        self.history.add_problems(evidence, |m| {
+            let of_state = member_problem(evidence, &findings, m).map(|(severity, _)| severity);
+            of_state.max(worst_problem_of(&findings, m).map(|finding| finding.severity))
+        });
         let (verdict, reasons) = verdict(evidence, &findings);
         Diagnosis {
             verdict,

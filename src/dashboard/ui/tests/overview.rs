@@ -194,6 +194,13 @@ fn slow_disk_is_in_the_state_and_the_strip_of_its_member_and_in_the_frame_of_its
 }
 
 #[test]
+fn full_member_without_the_alarm_has_a_critical_strip_too() {
+    let shown = text(&mut state(&[no_space()]), 120, 40);
+    let members = &pane(&shown, "Members")[1..];
+    assert_eq!(members.iter().positions(|row| row.contains('▇')).collect_vec(), [0, 1, 2], "{shown}");
+}
+
+#[test]
 fn finding_that_compares_members_changes_no_state() {
     let mut view = sized(&[(45, 45); 3]);
     view.members[2].status.as_mut().unwrap().db_quota = Some(Bytes(1 << 30));
