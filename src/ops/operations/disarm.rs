@@ -11,7 +11,7 @@
 
 use crate::advice::change::Change;
 use crate::advice::cluster::advise_on_hidden;
-use crate::advice::guide::LIVE_KEYS;
+use crate::advice::guide::make_room;
 use crate::advice::next_step::NextStep;
 use crate::etcd::EtcdError;
 use crate::etcd::mutate::CALL_TIMEOUT;
@@ -285,7 +285,7 @@ fn advise_on_free_pages(evidence: &ClusterEvidence, share_in_use: f64) -> NextSt
 
 /// `first` frees space without deleting a key.
 pub fn advise_on_full_quota(evidence: &ClusterEvidence, first: Option<NextStep>) -> NextStep {
-    let last = evidence.quota_advice(Change::new("delete keys, or raise the quota").by(LIVE_KEYS).measured());
+    let last = evidence.quota_advice(make_room().measured());
     match first {
         Some(first) => first.then(last.only_if("if that frees too little")),
         None => last,

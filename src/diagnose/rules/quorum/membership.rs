@@ -75,6 +75,7 @@ fn learners(input: &Evidence<'_>, found: &mut FindingCollector) {
             continue;
         }
         let line = match m.lag {
+            Some(1) => sentence!("{} is a learner with a lag of 1 entry", m),
             Some(lag) if lag > 0 => sentence!("{} is a learner with a lag of {lag} entries", m),
             _ => sentence!("{} is a learner and has no vote", m),
         };

@@ -30,6 +30,7 @@ use super::quota::{
 };
 use super::retention::{self, FULL_IN_USE, LongRetention};
 use crate::advice::change::{Change, harmless};
+use crate::advice::guide::make_room;
 use crate::advice::liveness::{ignore_probe, raise_probe};
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
@@ -253,7 +254,7 @@ fn advise_on_too_much_data(input: &Evidence<'_>, db: &QuotaUse<'_>) -> Option<No
     }
     if let Some(keys) = live_keys::find(input, in_use) {
         if share_in_use < FULL_IN_USE && !has_returned(input) {
-            let next = live_keys::recover().then(live_keys::make_room().only_if("if the db fills again"));
+            let next = live_keys::recover().then(make_room().only_if("if the db fills again"));
             let mut effect = sentence!("puts fail; {}", db.describe_use(in_use));
             if !keys.groups.is_empty() {
                 effect = sentence!("{}; of the keys, {}", effect, keys.groups.join(", "));

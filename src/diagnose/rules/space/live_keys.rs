@@ -15,7 +15,7 @@ use std::cmp::Reverse;
 use itertools::Itertools;
 
 use crate::advice::change::{Change, harmless};
-use crate::advice::guide::LIVE_KEYS;
+use crate::advice::guide::make_room;
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::model::keys::{KeyGroup, KeyLevel, KeySizes, SizeEstimate};
@@ -53,10 +53,6 @@ impl LiveKeys {
         let look = harmless!("see whether live keys or old revisions fill it").by_action(Action::ShowSizes);
         input.view.quota_advice(look.then(make_room().only_if("if live keys fill it")))
     }
-}
-
-pub fn make_room() -> Change {
-    Change::new("raise the quota, or delete keys that you do not need").by(LIVE_KEYS)
 }
 
 /// Returns the step for a NOSPACE alarm.

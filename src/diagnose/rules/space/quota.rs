@@ -19,7 +19,7 @@ use itertools::Itertools;
 use super::live_keys;
 use super::retention::{self, FULL_IN_USE, LongRetention};
 use crate::advice::change::{Change, harmless};
-use crate::advice::guide::{LIVE_KEYS, RAISE_QUOTA};
+use crate::advice::guide::{RAISE_QUOTA, make_room};
 use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::SizeThreshold::PercentOfQuota;
@@ -173,9 +173,7 @@ pub(super) fn advise_on_space(input: &Evidence<'_>, db: &QuotaUse<'_>) -> NextSt
     if let Some(LongRetention { cause, remedy }) = retention::find(input) {
         return compact.then(harmless!("keep fewer revisions: {cause}")).then(remedy.measured());
     }
-    let make_room =
-        Change::new("delete keys or raise the quota").by(LIVE_KEYS).only_if("if that frees little");
-    input.view.quota_advice(compact.then(make_room))
+    input.view.quota_advice(compact.then(make_room().only_if("if that frees little")))
 }
 
 /// Returns a text such as `m1: db 1.45 GiB, 45 MiB in use, quota 2.00 GiB`.

@@ -7,7 +7,7 @@
 
 use super::{ClusterUsage, OBSERVATION_TIME, PerfOptions};
 use crate::advice::change::{Change, harmless};
-use crate::advice::guide::RAISE_QUOTA;
+use crate::advice::guide::make_room;
 use crate::model::host::WAL_SEGMENT;
 use crate::model::member::DEFAULT_QUOTA;
 use crate::model::text::shell_quoted;
@@ -166,11 +166,9 @@ fn can_grow(view: &ClusterView, growth: Bytes) -> Condition {
                     harmless!("use a smaller --load or --duration"),
                 );
             }
-            let next = Change::new("compact and defragment").measured().then(
-                Change::new("delete keys or raise the quota")
-                    .by(RAISE_QUOTA)
-                    .only_if("if that frees too little"),
-            );
+            let next = Change::new("compact and defragment")
+                .measured()
+                .then(make_room().only_if("if that frees too little"));
             return failed(sentence!("{} is {excess}", subject), next);
         }
     }
