@@ -6,11 +6,12 @@ use std::process::Command;
 use std::sync::Arc;
 
 use etcdtop::host::binaries::Binaries;
-use etcdtop::sandbox::{Sandbox, SandboxMember, SandboxOptions};
+use etcdtop::sandbox::{Sandbox, SandboxError, SandboxMember, SandboxOptions};
 use serde_json::Value;
 use tokio::sync::OnceCell;
 
 use super::capacity::{Reservation, reserve};
+use crate::common::process::wait_until_stopped;
 use crate::common::proxy::FaultProxy;
 use crate::common::run::program;
 
@@ -213,6 +214,13 @@ impl TestCluster {
         let mut text = String::new();
         stream.read_to_string(&mut text).ok()?;
         Some(text)
+    }
+
+    /// Returns when the member has stopped. On a busy host, its threads still respond for a while after the signal.
+    pub fn suspend(&self, index: usize) -> Result<(), SandboxError> {
+        Sandbox::suspend(self, index)?;
+        wait_until_stopped(self.members()[index].pid().unwrap().cast_signed());
+        Ok(())
     }
 
     /// Waits until all members report the same leader, and returns its index.
