@@ -32,7 +32,8 @@ fn read_tables(process: &Path) -> impl Iterator<Item = String> {
     files.flat_map(io::read_to_string)
 }
 
-/// Returns the sockets of this host that have one of these ports at either end. It parses only their rows.
+/// Returns the sockets of this host that have one of these ports at either end.
+/// A busy host has thousands of sockets, so the rows are filtered before they are parsed.
 fn sockets_with_ports(ports: [u16; 2]) -> Vec<TcpSocket> {
     let [a, b] = ports.map(|port| format!(":{port:04X} "));
     let mut sockets = Vec::new();

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Mutex, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -28,7 +28,7 @@ use crate::sandbox::free_ports;
 const START_INTERVAL: Duration = Duration::from_millis(50);
 /// A proxy checks this often whether its member has stopped, and also after the end of each connection.
 const STOP_INTERVAL: Duration = Duration::from_secs(1);
-/// A sender waits while this many of its reads are delayed, as it does with a full TCP window.
+/// The length of the queue of delayed data. If it is full, the sender must wait, as with a full TCP window.
 const MAX_READS_IN_FLIGHT: usize = 256;
 
 /// A peer has an index in the lab and an id that it sends.
@@ -62,12 +62,11 @@ struct ProxiedConnection {
     from: OnceLock<MemberId>,
     port: PortKind,
     client: SocketAddr,
-    tested_senders: Mutex<BTreeSet<MemberId>>,
 }
 
 impl ProxiedConnection {
     fn new(client: SocketAddr, to: usize, port: PortKind) -> Self {
-        Self { to, from: OnceLock::new(), port, client, tested_senders: Mutex::default() }
+        Self { to, from: OnceLock::new(), port, client }
     }
 
     fn learn_sender(&self, request: &[u8]) {
@@ -80,16 +79,21 @@ impl ProxiedConnection {
         }
     }
 
-    /// With many sockets, the kernel needs longer than a slow round trip. So it is asked only once for each
-    /// member, and on another thread. Otherwise the calls of healthy members would be slow too.
-    async fn learn_lease_sender(&self, request: &[u8], faults: &watch::Receiver<NetworkFaults>) {
+    /// On a host with many sockets, the search in `/proc` is slow. It must not delay the calls of healthy members.
+    /// So it runs on another thread, and only once for each member: `checked` has those that are done.
+    async fn learn_lease_sender(
+        &self,
+        request: &[u8],
+        faults: &watch::Receiver<NetworkFaults>,
+        checked: &mut BTreeSet<MemberId>,
+    ) {
         if self.from.get().is_some() || !request.starts_with(b"POST /leases") {
             return;
         }
-        let (client, listeners) = (self.client, faults.borrow().listeners.clone());
-        let mut tested = self.tested_senders.lock().await;
+        let client = self.client;
+        let listeners = faults.borrow().listeners.clone();
         for (id, listener) in listeners {
-            if tested.insert(id)
+            if checked.insert(id)
                 && spawn_blocking(move || has_socket_of_listener(client, listener)).await.unwrap_or(false)
             {
                 let _ = self.from.set(id);
@@ -270,7 +274,7 @@ fn sender_id(head: &[u8]) -> Option<MemberId> {
     u64::from_str_radix(value.trim(), 16).ok().map(MemberId)
 }
 
-/// Reads on during a delay. Otherwise a message would also wait for the delay of the one before it.
+/// Continues to read while earlier data is delayed. Otherwise the delays of several messages would add up.
 async fn copy(
     mut from: impl AsyncRead + Unpin,
     to: impl AsyncWrite + Unpin,
@@ -282,11 +286,12 @@ async fn copy(
     let mut delivery = pin!(deliver(in_flight, to, faults.clone(), connection));
     let read = async move {
         let mut bytes = vec![0; 32 << 10];
+        let mut checked_members = BTreeSet::new();
         loop {
             let n = from.read(&mut bytes).await?;
             if direction == Direction::Requests {
                 connection.learn_sender(&bytes[..n]);
-                connection.learn_lease_sender(&bytes[..n], &faults).await;
+                connection.learn_lease_sender(&bytes[..n], &faults, &mut checked_members).await;
             }
             if n == 0 || sender.send((Instant::now(), bytes[..n].to_vec())).await.is_err() {
                 return Ok(());
@@ -295,7 +300,7 @@ async fn copy(
     };
     tokio::select! {
         delivered = &mut delivery => delivered,
-        // What was sent before a reset still arrives.
+        // After a read error, such as a TCP reset, the data in the queue must still be delivered.
         read = read => delivery.await.and(read),
     }
 }
@@ -321,6 +326,8 @@ async fn deliver(
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+
     use super::*;
 
     fn id(index: usize) -> MemberId {
@@ -347,16 +354,19 @@ mod tests {
         let connection = connection(0, None, PortKind::Client);
         // The client can write a byte only after the proxy has read the one before.
         let (mut client, from) = tokio::io::duplex(1);
-        let mut received = Vec::new();
+        let (to, mut server) = tokio::io::duplex(64);
         let send_and_repair = async {
             client.write_all(b"raft").await?;
             client.shutdown().await?;
+            assert_eq!(server.read_u8().now_or_never().map(Result::ok), None, "all bytes are delayed");
             faults.send_replace(NetworkFaults::default());
             Ok(())
         };
-        let copy = copy(from, &mut received, faults.subscribe(), &connection, Direction::Requests);
+        let copy = copy(from, to, faults.subscribe(), &connection, Direction::Requests);
         let both = futures_util::future::try_join(copy, send_and_repair);
         tokio::time::timeout(Duration::from_mins(1), both).await.unwrap().unwrap();
+        let mut received = Vec::new();
+        server.read_to_end(&mut received).await.unwrap();
         assert_eq!(received, b"raft");
     }
 
