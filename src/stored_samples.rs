@@ -58,7 +58,7 @@ fn copy_directory(from: &Path, to: &Path) {
 
 /// Fails if a value of the file is missing when this release writes it again.
 fn read_whole<T: Serialize + DeserializeOwned>(file: &Path) -> T {
-    let value = stored::read(file).unwrap_or_else(|| panic!("{} cannot be read", file.display()));
+    let value = stored::read(file).unwrap().unwrap_or_else(|| panic!("{} cannot be read", file.display()));
     let sample = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
     assert_contains(&stored::with_version(&value).unwrap(), &sample);
     value

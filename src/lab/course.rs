@@ -28,7 +28,7 @@ pub fn lessons() -> impl Iterator<Item = (usize, &'static Scenario)> {
 pub struct CourseProgress(BTreeSet<String>);
 
 impl CourseProgress {
-    /// Without the file, nothing is solved. A file that cannot be read is kept aside.
+    /// Without the file, nothing is solved. A file with bad contents is kept aside.
     pub fn read(file: &Path) -> io::Result<Self> {
         Ok(Self(stored::read_for_update(file)?.unwrap_or_default()))
     }

@@ -99,6 +99,12 @@ impl Directory {
         self.link_stat(file).is_ok()
     }
 
+    /// Returns whether the name is known to be free. After an error of the disk, both this and
+    /// [`Self::contains`] return false.
+    pub fn lacks(&self, file: &Path) -> bool {
+        self.link_stat(file).is_err_and(|e| means_missing(&e))
+    }
+
     /// Returns false for a link.
     pub fn has_regular_file(&self, file: &Path) -> bool {
         self.link_stat(file).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode).is_file())
@@ -202,6 +208,11 @@ impl Directory {
 /// Returns the directory of a file. A name without a directory is in the current one.
 pub fn directory_of(file: &Path) -> &Path {
     file.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Returns whether the error proves that no file has this path.
+pub(super) fn means_missing(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::InvalidFilename)
 }
 
 pub(super) fn open_regular(directory: BorrowedFd<'_>, path: &Path) -> io::Result<File> {

@@ -1,8 +1,9 @@
 //! The JSON files that etcdtop stores for its later runs.
 //!
-//! 1. A file without a `version` is version 1. A file with another version cannot be read.
-//! 2. A file that cannot be read is never overwritten or removed: it may be of a later release, or the only
+//! 1. A file without a `version` is version 1. Another version counts as bad contents.
+//! 2. A file with bad contents is never overwritten or removed: it may be of a later release, or the only
 //!    evidence of a data loss. It gets the suffix `.unreadable-ID`, and the run that renames it warns.
+//! 3. After any other error, such as `EIO` or a wrong owner, the file stays as it is. The next read may work.
 //!
 //! A list has no `version`. A release that changes its format must store an object instead.
 
@@ -17,7 +18,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::directory::Directory;
+use super::directory::{Directory, means_missing};
 use super::files;
 use super::paths::PathRule;
 
@@ -56,20 +57,61 @@ pub fn with_version(value: &impl Serialize) -> io::Result<Value> {
     Ok(json)
 }
 
-/// Reads a file of the state directory. Returns `None` if it is missing, or cannot be read.
-pub fn read<T: DeserializeOwned>(file: &Path) -> Option<T> {
-    parse(&files::read_own(file).ok()?).ok()
+/// Reads a file of the state directory. Returns `None` if it is missing, or has bad contents.
+///
+/// # Errors
+/// The contents are unknown. The caller must store nothing that depends on them.
+pub fn read<T: DeserializeOwned>(file: &Path) -> io::Result<Option<T>> {
+    let Some(directory) = open_directory_of(file)? else { return Ok(None) };
+    match read_contents(file, directory.open_with(file, OFlags::RDONLY))? {
+        StoredContents::Valid(value) => Ok(Some(value)),
+        StoredContents::Missing | StoredContents::Bad(_) => Ok(None),
+    }
 }
 
-/// Like [`read`], but keeps a file aside that cannot be read. After a success, `file` may be replaced.
+/// Like [`read`], but keeps a file with bad contents aside. After a success, `file` may be replaced.
 pub fn read_for_update<T: DeserializeOwned>(file: &Path) -> io::Result<Option<T>> {
-    let directory = match Directory::with_rule(files::directory_of(file), PathRule::Own) {
-        Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
-        directory => directory?,
-    };
-    match directory.open_with(file, OFlags::RDONLY).and_then(parse_file) {
-        Ok(value) => Ok(Some(value)),
-        Err(reason) => keep_aside(&directory, file, &reason).map(|()| None),
+    let Some(directory) = open_directory_of(file)? else { return Ok(None) };
+    match read_contents(file, directory.open_with(file, OFlags::RDONLY))? {
+        StoredContents::Valid(value) => Ok(Some(value)),
+        StoredContents::Missing => Ok(None),
+        StoredContents::Bad(reason) => keep_aside(&directory, file, &reason).map(|()| None),
+    }
+}
+
+fn open_directory_of(file: &Path) -> io::Result<Option<Directory>> {
+    match Directory::with_rule(files::directory_of(file), PathRule::Own) {
+        Ok(directory) => Ok(Some(directory)),
+        Err(e) if means_missing(&e) => Ok(None),
+        Err(e) => Err(e),
+    }
+}
+
+enum StoredContents<T> {
+    Valid(T),
+    Missing,
+    Bad(io::Error),
+}
+
+fn read_contents<T: DeserializeOwned>(
+    path: &Path,
+    opened: io::Result<File>,
+) -> io::Result<StoredContents<T>> {
+    match opened.and_then(files::read_limited) {
+        Ok(json) => match parse(&json) {
+            Ok(value) => Ok(StoredContents::Valid(value)),
+            Err(reason) => Ok(StoredContents::Bad(reason)),
+        },
+        Err(e) if means_missing(&e) => Ok(StoredContents::Missing),
+        Err(e) if e.kind() == ErrorKind::FileTooLarge => Ok(StoredContents::Bad(e)),
+        Err(e) => {
+            warn(format!(
+                "{} cannot be read: {e}. etcdtop has neither used nor replaced it. If that happens again, \
+                 check the owner and the disk of the file",
+                path.display()
+            ));
+            Err(e)
+        }
     }
 }
 
@@ -93,16 +135,13 @@ pub fn keep_if_unreadable<T: DeserializeOwned>(directory: &Directory, file: &Pat
     if directory.metadata(file).is_ok_and(|stat| stat.len() == 0) {
         return Ok(());
     }
-    match directory.open_file(file).and_then(parse_file::<T>) {
-        Ok(_) => Ok(()),
-        Err(reason) => keep_aside(directory, file, &reason),
+    match read_contents::<T>(file, directory.open_file(file))? {
+        StoredContents::Valid(_) | StoredContents::Missing => Ok(()),
+        StoredContents::Bad(reason) => keep_aside(directory, file, &reason),
     }
 }
 
 fn keep_aside(directory: &Directory, file: &Path, reason: &io::Error) -> io::Result<()> {
-    if reason.kind() == ErrorKind::NotFound {
-        return Ok(());
-    }
     let kept = aside_name(file);
     match directory.rename(file, &kept) {
         Ok(()) => report_kept(&kept, reason),
@@ -152,6 +191,7 @@ mod tests {
     use std::fs;
 
     use itertools::Itertools;
+    use rustix::io::Errno;
 
     use super::*;
 
@@ -178,7 +218,7 @@ mod tests {
             ("", false),
         ] {
             fs::write(&file, old).unwrap();
-            assert_eq!(read::<Counts>(&file).is_some(), is_readable, "{old}");
+            assert_eq!(read::<Counts>(&file).unwrap().is_some(), is_readable, "{old}");
             write(&file, &Counts::from([("a".into(), 7)])).unwrap();
             if !is_readable {
                 expected.push(old);
@@ -186,6 +226,29 @@ mod tests {
             }
             assert_eq!(contents(directory.path()), expected);
         }
+    }
+
+    #[test]
+    fn metadata_file_that_cannot_be_opened_is_not_kept_aside() {
+        let root = tempfile::tempdir().unwrap();
+        let file = root.path().join(".a.db.json");
+        // Unlike a wrong mode, a loop also stops root.
+        std::os::unix::fs::symlink(&file, &file).unwrap();
+        let directory = Directory::open(root.path()).unwrap();
+        let error = keep_if_unreadable::<Counts>(&directory, &file).unwrap_err();
+        assert_eq!(Errno::from_io_error(&error), Some(Errno::LOOP));
+        assert!(file.is_symlink());
+    }
+
+    #[test]
+    fn file_that_cannot_be_opened_is_neither_missing_nor_replaced() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("a.json");
+        assert_eq!(read::<Counts>(&file).unwrap(), None);
+        assert_eq!(read::<Counts>(&directory.path().join("new/a.json")).unwrap(), None);
+        fs::create_dir(&file).unwrap();
+        assert!(read::<Counts>(&file).is_err() && write(&file, &Counts::new()).is_err());
+        assert!(file.is_dir() && fs::read_dir(&directory).unwrap().count() == 1);
     }
 
     #[test]

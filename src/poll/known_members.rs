@@ -24,7 +24,7 @@ pub(crate) struct KnownMembers {
 /// Returns the stored members. The result is empty if the user selected the cluster.
 pub(super) fn recall(settings: &Settings) -> Vec<ListedMember> {
     let Some((authority, file)) = authority(settings).zip(file()) else { return Vec::new() };
-    let known = stored::read::<KnownMembers>(&file);
+    let known = stored::read::<KnownMembers>(&file).unwrap_or_default();
     known.filter(|known| known.authority == authority).map(|known| known.members).unwrap_or_default()
 }
 
@@ -50,7 +50,7 @@ pub fn remember(settings: &Settings, evidence: &ClusterEvidence) {
     }
     let Some((authority, file)) = authority(settings).zip(file()) else { return };
     let known = KnownMembers { authority, members };
-    if stored::read(&file).as_ref() != Some(&known) {
+    if stored::read(&file).is_ok_and(|old| old.as_ref() != Some(&known)) {
         stored::write_or_log(&file, &known);
     }
 }

@@ -115,7 +115,7 @@ impl LocalOptions {
     fn inspect(&self, evidence: &ClusterEvidence, reader: &mut DataReader) -> Option<LocalEtcd> {
         let host = HostFiles::this();
         let file = state_directory().map(|directory| directory.join(PROCESS_FILE));
-        let before = file.as_deref().and_then(stored::read);
+        let before = file.as_deref().and_then(|file| stored::read(file).ok()?);
         let memory = |is_first| self.peer_check.memory(is_first);
         let etcd = inspect_host(&host, evidence, self.is_found_here, before.as_ref(), reader, memory)?;
         let lacks_own_address = etcd.client_url.as_ref().is_some_and(|url| !is_own_address(url.host()));
@@ -131,7 +131,9 @@ impl LocalOptions {
 
     /// A tunnel that has closed leaves no other trace.
     fn remembers_other_cluster(&self, etcd: &LocalEtcd) -> bool {
-        let Some(record) = self.memory.clone().and_then(|file| file.current().record()) else { return false };
+        let Some(record) = self.memory.clone().and_then(|file| file.current().ok()?.record()) else {
+            return false;
+        };
         match etcd.repair.as_ref().and_then(|evidence| evidence.own.cluster_id) {
             Some(id) => id != record.cluster_id,
             None => record.members.iter().all(|(_, name)| *name != etcd.name),
@@ -479,9 +481,10 @@ impl LocalPoller {
         Some(polled)
     }
 
+    /// Returns `None` if the memory cannot be read now. That neither raises nor ends an alarm.
     async fn compare(&self, polled: PolledRecord, round: PollRound) -> Option<Comparison> {
         let file = self.options.memory.clone()?;
-        self.memory_access.run(MEMORY_TIMEOUT, move |()| file.current().compare(&polled, round)).await
+        self.memory_access.run(MEMORY_TIMEOUT, move |()| file.current()?.compare(&polled, round)).await?.ok()
     }
 
     /// A search that does not end must not hide a loss of data, so its result is `false`.
@@ -521,8 +524,8 @@ impl LocalPoller {
         }
         let Some(file) = self.options.memory.clone() else { return };
         let totals =
-            self.memory_access.run(MEMORY_TIMEOUT, move |()| file.current().store_totals(&evidence)).await;
-        self.evidence().totals = totals.map(Arc::new);
+            self.memory_access.run(MEMORY_TIMEOUT, move |()| file.current()?.store_totals(&evidence)).await;
+        self.evidence().totals = totals.and_then(Result::ok).map(Arc::new);
     }
 
     pub(super) async fn follow_totals(self, mut views: Views) {
@@ -539,7 +542,7 @@ impl LocalPoller {
         let Some(file) = self.options.memory.clone() else { return Ok(()) };
         let polled = PolledRecord::from_view(evidence, self.options.kind_to_remember(evidence))
             .ok_or_else(|| io::Error::other("no member with a leader responds; try again when one does"))?;
-        let result = self.memory_access.run(STALL_TIMEOUT, move |()| file.current().accept(&polled)).await;
+        let result = self.memory_access.run(STALL_TIMEOUT, move |()| file.current()?.accept(&polled)).await;
         result.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))?;
         self.evidence().change = None;
         Ok(())

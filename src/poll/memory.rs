@@ -70,12 +70,12 @@ struct MemoryRecords {
 
 impl Memory {
     /// A value that only a later release knows, such as a kind of installation, must not hide a loss of data.
-    fn read(file: &Path) -> Option<Self> {
-        if let Some(memory) = stored::read(file) {
-            return Some(memory);
+    fn read(file: &Path) -> io::Result<Option<Self>> {
+        if let Some(memory) = stored::read(file)? {
+            return Ok(Some(memory));
         }
-        let MemoryRecords { record, changed_into } = stored::read(file)?;
-        Some(Self {
+        let Some(MemoryRecords { record, changed_into }) = stored::read(file)? else { return Ok(None) };
+        Ok(Some(Self {
             record,
             changed_into,
             changed_data: None,
@@ -85,7 +85,7 @@ impl Memory {
             data_dir: None,
             installation: InstallationKind::Unknown,
             compose_project: None,
-        })
+        }))
     }
 
     pub(crate) fn has_seen(&self, cluster: ClusterId) -> bool {
@@ -206,25 +206,25 @@ impl MemoryFile {
     }
 
     /// Returns the memory of the cluster that runs now. The project can change while a dashboard is open.
-    pub(super) fn current(self) -> Self {
+    pub(super) fn current(self) -> io::Result<Self> {
         let project = compose_project(&HostFiles::this(), &self.shared_endpoints);
         self.of_project(project)
     }
 
     /// The first project keeps the plain file. So it is also compared with the etcd that it has replaced.
-    fn of_project(mut self, project: Option<String>) -> Self {
+    fn of_project(mut self, project: Option<String>) -> io::Result<Self> {
         if let Some(project) = &project
-            && let Some(first) = Memory::read(&self.path).and_then(|memory| memory.compose_project)
+            && let Some(first) = Memory::read(&self.path)?.and_then(|memory| memory.compose_project)
             && first != *project
         {
             self.path.set_extension(file_name(project));
         }
-        Self { compose_project: project, ..self }
+        Ok(Self { compose_project: project, ..self })
     }
 
     /// Returns the cluster to which the same endpoints have led in an earlier run.
     pub(super) fn record(&self) -> Option<ClusterRecord> {
-        Some(Memory::read(&self.path)?.record)
+        Some(Memory::read(&self.path).ok()??.record)
     }
 
     fn memory_of(&self, now: &PolledRecord) -> Memory {
@@ -248,12 +248,12 @@ impl MemoryFile {
 
     /// Adds the scrapes of a view to the stored totals, and returns all.
     /// If two processes do this at once, one reading is lost.
-    pub(super) fn store_totals(&self, view: &ClusterView) -> ClusterTotals {
+    pub(super) fn store_totals(&self, view: &ClusterView) -> io::Result<ClusterTotals> {
         let path = self.path.with_extension("totals");
-        let mut totals: ClusterTotals = stored::read(&path).unwrap_or_default();
+        let mut totals: ClusterTotals = stored::read(&path)?.unwrap_or_default();
         view.add_scrapes_to(&mut totals);
         stored::write_or_log(&path, &totals);
-        totals
+        Ok(totals)
     }
 
     /// Replaces the memory by the cluster as it is now.
@@ -270,12 +270,12 @@ impl MemoryFile {
     }
 
     /// Compares a poll with the memory, and stores it. A change is stored only in the second round.
-    pub(super) fn compare(&self, now: &PolledRecord, round: PollRound) -> Comparison {
+    pub(super) fn compare(&self, now: &PolledRecord, round: PollRound) -> io::Result<Comparison> {
         let accepted = self.memory_of(now);
-        let known = Memory::read(&self.path).filter(|memory| !is_restored(memory, &now.record));
+        let known = Memory::read(&self.path)?.filter(|memory| !is_restored(memory, &now.record));
         let Some(mut memory) = known else {
             self.store_unless_foreign(&accepted);
-            return Comparison::Same;
+            return Ok(Comparison::Same);
         };
         let is_contradicted = now.contradicts(&memory.record) || has_other_history(&memory, &accepted);
         // A disk that was not mounted, or a directory that was moved away, is back.
@@ -287,7 +287,7 @@ impl MemoryFile {
         if memory.changed_into.is_none() && !is_contradicted {
             memory.update(accepted);
             self.store_unless_foreign(&memory);
-            return Comparison::Same;
+            return Ok(Comparison::Same);
         }
 
         // An alarm that was raised ends only by the rule of this file.
@@ -297,7 +297,7 @@ impl MemoryFile {
             memory.changed_into.take().filter(|after| after.cluster_id == now.record.cluster_id);
         if known_change.is_none() {
             if round == PollRound::First {
-                return Comparison::Unconfirmed;
+                return Ok(Comparison::Unconfirmed);
             }
             memory.changed_data = accepted.data;
         }
@@ -307,7 +307,7 @@ impl MemoryFile {
             memory.data = None;
         }
         stored::write_or_log(&self.path, if is_alarm { &memory } else { &accepted });
-        Comparison::Changed(ClusterChange { before: memory.record, after, is_alarm })
+        Ok(Comparison::Changed(ClusterChange { before: memory.record, after, is_alarm }))
     }
 }
 
@@ -355,9 +355,9 @@ fn normal_address(endpoint: &Endpoint) -> String {
 fn migrate(directory: &Path, old: &Path, new: &Path) -> io::Result<()> {
     let directory = Directory::with_rule(directory, PathRule::Own)?;
     let mut keeps_new = false;
-    if directory.contains(new) {
+    if !directory.lacks(new) {
         // A file that cannot be read is never replaced or removed.
-        let (Some(old), Some(new)) = (stored::read::<Memory>(old), stored::read::<Memory>(new)) else {
+        let (Some(old), Some(new)) = (stored::read::<Memory>(old)?, stored::read::<Memory>(new)?) else {
             return Ok(());
         };
         let continues_old = old.changed_into.is_none()
@@ -414,7 +414,7 @@ impl RememberedInstallation {
 /// Returns `None` if no earlier run with these endpoints knew the kind.
 pub fn remembered_installation(settings: &Settings) -> Option<RememberedInstallation> {
     let file = MemoryFile::new(settings)?;
-    let memory = Memory::read(&file.path).filter(|m| m.installation != InstallationKind::Unknown)?;
+    let memory = Memory::read(&file.path).ok()?.filter(|m| m.installation != InstallationKind::Unknown)?;
     let is_fixed = file.raises_alarm && file.typed_endpoints.is_empty();
     let may_be_tunnel = !is_fixed && settings.endpoints.value.iter().any(Endpoint::is_loopback);
     Some(RememberedInstallation {
@@ -431,7 +431,7 @@ fn file_of_this_host() -> Option<PathBuf> {
 /// Returns the cluster and the data directory that this host last had.
 /// A change counts only when the user has accepted it.
 pub fn state_of_this_host() -> RememberedState {
-    let memory = file_of_this_host().and_then(|file| Memory::read(&file));
+    let memory = file_of_this_host().and_then(|file| Memory::read(&file).ok()?);
     let Some(memory) = memory else { return RememberedState::default() };
     RememberedState {
         cluster: Some(memory.record),
@@ -445,7 +445,7 @@ pub fn state_of_this_host() -> RememberedState {
 
 /// Returns what an earlier run has seen with the same context or endpoints.
 pub(crate) fn memory_of_selected_cluster(settings: &Settings) -> Option<Memory> {
-    Memory::read(&MemoryFile::new(settings)?.current().path)
+    Memory::read(&MemoryFile::new(settings)?.current().ok()?.path).ok()?
 }
 
 /// The files of further projects of Compose have one more extension.
@@ -463,7 +463,7 @@ pub(crate) fn expect_restored_cluster(
     let Ok(directory) = Directory::with_rule(&state.join(DIRECTORY), PathRule::Own) else { return };
     for file in directory.entries().unwrap_or_default() {
         if file.extension().is_some_and(|extension| extension == "json")
-            && let Some(memory) = Memory::read(&file)
+            && let Ok(Some(memory)) = Memory::read(&file)
             && (is_of_this_host(&file) || is_replaced(&memory))
         {
             stored::write_or_log(
@@ -475,21 +475,23 @@ pub(crate) fn expect_restored_cluster(
 }
 
 pub(super) fn remembered_snapshot_directories(state: &Path) -> Vec<PathBuf> {
-    stored::read(&state.join(SNAPSHOT_DIRECTORIES_FILE)).unwrap_or_default()
+    stored::read(&state.join(SNAPSHOT_DIRECTORIES_FILE)).ok().flatten().unwrap_or_default()
 }
 
 /// Notes that snapshots are saved into `directory`, so that a later repair finds them.
 /// `state` is the state directory of etcdtop.
 pub fn remember_snapshot_directory(state: &Path, directory: &Path) {
     let Ok(directory) = std::path::absolute(directory) else { return };
-    let mut directories = remembered_snapshot_directories(state);
+    let file = state.join(SNAPSHOT_DIRECTORIES_FILE);
+    let Ok(known) = stored::read::<Vec<PathBuf>>(&file) else { return };
+    let mut directories = known.unwrap_or_default();
     if directories.first() == Some(&directory) {
         return;
     }
     directories.retain(|known| *known != directory);
     directories.insert(0, directory);
     directories.truncate(MAX_SNAPSHOT_DIRECTORIES);
-    if let Err(e) = stored::write(&state.join(SNAPSHOT_DIRECTORIES_FILE), &directories) {
+    if let Err(e) = stored::write(&file, &directories) {
         tracing::warn!("the directory of the snapshot cannot be remembered: {e}");
     }
 }
@@ -522,7 +524,7 @@ mod tests {
     fn changes(raises_alarm: bool, polls: &[PolledRecord]) -> Vec<String> {
         let directory = tempfile::tempdir().unwrap();
         let file = MemoryFile { raises_alarm, ..file_in(directory.path()) };
-        let describe = |poll| match file.compare(poll, PollRound::Second) {
+        let describe = |poll| match file.compare(poll, PollRound::Second).unwrap() {
             Comparison::Changed(change) => change.describe(),
             _ => String::new(),
         };
@@ -552,8 +554,8 @@ mod tests {
             (Some("shop"), 1, 1, true),
             (Some("same-settings"), 1, 7, false),
         ] {
-            let file = file_in(directory.path()).of_project(project.map(str::to_owned));
-            let comparison = file.compare(&polled(cluster, 1, revision), PollRound::Second);
+            let file = file_in(directory.path()).of_project(project.map(str::to_owned)).unwrap();
+            let comparison = file.compare(&polled(cluster, 1, revision), PollRound::Second).unwrap();
             assert_eq!(comparison != Comparison::Same, is_changed, "{project:?} at {revision}");
         }
     }
@@ -561,9 +563,9 @@ mod tests {
     #[test]
     fn move_of_an_etcd_into_compose_can_lose_its_data() {
         let directory = tempfile::tempdir().unwrap();
-        file_in(directory.path()).compare(&polled(1, 1, 334), PollRound::Second);
-        let file = file_in(directory.path()).of_project(Some("shop".into()));
-        assert_ne!(file.compare(&polled(1, 1, 1), PollRound::Second), Comparison::Same);
+        file_in(directory.path()).compare(&polled(1, 1, 334), PollRound::Second).unwrap();
+        let file = file_in(directory.path()).of_project(Some("shop".into())).unwrap();
+        assert_ne!(file.compare(&polled(1, 1, 1), PollRound::Second).unwrap(), Comparison::Same);
     }
 
     #[test]
@@ -599,7 +601,7 @@ mod tests {
         fs::create_dir_all(directory.path().join("etc/default")).unwrap();
         fs::write(directory.path().join("etc/default/etcd"), "ETCD_DATA_DIR=/").unwrap();
         let has_alarm =
-            |revision| file.compare(&polled(1, 1, revision), PollRound::Second) != Comparison::Same;
+            |revision| file.compare(&polled(1, 1, revision), PollRound::Second).unwrap() != Comparison::Same;
         let _lock = open_db(&member);
         assert!(!has_alarm(334));
         fs::rename(&member, &old).unwrap();
@@ -624,8 +626,8 @@ mod tests {
     fn unconfirmed_change_is_not_stored() {
         let directory = tempfile::tempdir().unwrap();
         let file = file_in(directory.path());
-        file.compare(&polled(1, 1, 334), PollRound::First);
-        assert_eq!(file.compare(&polled(1, 1, 333), PollRound::First), Comparison::Unconfirmed);
-        assert_eq!(file.compare(&polled(1, 1, 335), PollRound::Second), Comparison::Same);
+        file.compare(&polled(1, 1, 334), PollRound::First).unwrap();
+        assert_eq!(file.compare(&polled(1, 1, 333), PollRound::First).unwrap(), Comparison::Unconfirmed);
+        assert_eq!(file.compare(&polled(1, 1, 335), PollRound::Second).unwrap(), Comparison::Same);
     }
 }

@@ -44,7 +44,7 @@ impl Hold {
     /// Returns `None` if the snapshot is not held, or if another tool has replaced the held one.
     pub(super) fn read(directory: &Directory, snapshot: &Path) -> io::Result<Option<Self>> {
         let path = Self::path_of(snapshot);
-        if !directory.contains(&path) {
+        if directory.lacks(&path) {
             return Ok(None);
         }
         let hold: Self = stored::parse_file(directory.open_file(&path)?)?;

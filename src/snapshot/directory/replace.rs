@@ -3,6 +3,8 @@
 use std::io;
 use std::path::Path;
 
+use rustix::fs::FileType;
+
 use super::comparison::NewSnapshot;
 use super::hold::{HeldSnapshot, Hold, UnheldLoss};
 use super::listing::{SavedSnapshot, list, list_in, read_snapshot_in};
@@ -144,13 +146,21 @@ fn files_at_target(directory: &Directory, file: &Path) -> io::Result<Vec<SavedSn
         Err(e) if e.kind() == io::ErrorKind::PermissionDenied => Vec::new(),
         listing => listing?.snapshots,
     };
-    // `mktemp` makes an empty file. A rename replaces a link, and does not change its target.
-    if !directory.has_regular_file(file) || directory.link_stat(file)?.st_size == 0 {
+    if !has_contents(directory, file)? {
         saved.retain(|s| s.path != file);
     } else if saved.iter().all(|s| s.path != file) {
         saved.push(read_snapshot_in(directory, file.to_owned())?);
     }
     Ok(saved)
+}
+
+/// `mktemp` makes an empty file. A rename replaces a link, and does not change its target.
+fn has_contents(directory: &Directory, file: &Path) -> io::Result<bool> {
+    match directory.link_stat(file) {
+        Ok(stat) => Ok(FileType::from_raw_mode(stat.st_mode).is_file() && stat.st_size > 0),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(e) => Err(e),
+    }
 }
 
 fn rename_snapshot(directory: &Directory, file: &Path, new_name: &Path) -> io::Result<()> {
@@ -188,7 +198,7 @@ fn remove_unused_hidden_files(directory: &Directory) {
         // The user may unpack `FILE.gz` again.
         let prefix = format!("{snapshot}.");
         let next = names.get(names.partition_point(|name| *name < prefix.as_str()));
-        if next.is_some_and(|next| next.starts_with(&prefix)) || directory.contains(snapshot.as_ref()) {
+        if next.is_some_and(|next| next.starts_with(&prefix)) || !directory.lacks(snapshot.as_ref()) {
             continue;
         }
         let is_own = match kind {
