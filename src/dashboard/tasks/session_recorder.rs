@@ -18,9 +18,10 @@ use crate::diagnose::RuleId;
 use crate::keys::REPORT_SPAN;
 use crate::model::keys::KeyReport;
 use crate::model::text::shell_quoted;
-use crate::model::{Bytes, Severity};
+use crate::model::{Bytes, Severity, VerdictKind};
 use crate::os::blocking::run_with_timeout;
 use crate::os::{PathRule, files};
+use crate::recording::autosave::IncidentCoverage;
 use crate::recording::encoder::Encoder;
 use crate::recording::recorder::RecordedSize;
 use crate::recording::{
@@ -76,6 +77,9 @@ pub struct SessionRecorder {
     /// A typo in an endpoint is no incident, and must not replace the recording of one.
     has_had_response: bool,
     was_critical: bool,
+    /// The cluster has had a verdict that is not critical.
+    has_worked: bool,
+    coverage: IncidentCoverage,
     /// The clock of the host was set ahead by this much since the start.
     clock_ahead: SignedDuration,
     /// Writes were last recorded at this time. Their reports overlap, so most of them are skipped.
@@ -143,6 +147,9 @@ impl SessionRecorder {
         let newest = state.newest();
         self.has_had_response |= newest.view.has_ever_responded();
         let is_critical = newest.verdict.kind.severity() == Severity::Critical && !state.session.lab;
+        self.has_worked |= !is_critical && newest.verdict.kind != VerdictKind::Connecting;
+        self.coverage.has_start |= is_critical && self.has_worked;
+        self.coverage.has_end = !is_critical;
         // The hours of a long outage must not displace its start.
         if is_critical != std::mem::replace(&mut self.was_critical, is_critical) {
             self.recent.mark_incident(newest.recorded_time(newest.view.at));
@@ -262,7 +269,7 @@ impl SessionRecorder {
         let at = state.newest().recorded_time(state.newest().data_time);
         let end = Encoder::default().encode(at, &RecordingEntry::End)?.unwrap_or_default();
         let recording = [frame::first_line(), self.recent.records(), end].concat();
-        let path = autosave::marked_path(&new_path(state)?, &recording);
+        let path = autosave::marked_path(&new_path(state)?, self.coverage, &recording);
         let name = path.display().to_string();
         let command = format!("etcdtop replay {} --events", shell_quoted(&name));
         match run_with_timeout(AUTOSAVE_TIMEOUT, move || autosave::save(&path, &recording)).await {

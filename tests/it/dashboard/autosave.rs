@@ -1,5 +1,6 @@
 //! The recording that a dashboard saves at its end, after a critical state.
 
+use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
@@ -65,6 +66,46 @@ fn each_end_of_the_dashboard_saves_the_incident() {
         assert_eq!(modes.map(|mode| mode & 0o777), [0o600, 0o700]);
         assert_has_outage(file.to_str().unwrap());
     }
+}
+
+#[test]
+fn start_of_an_outage_outlives_ten_more_dashboards() {
+    let home = tempfile::tempdir().unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let serve = |replies| {
+        let runtime = Runtime::new().unwrap();
+        let _entered = runtime.enter();
+        let fake = FakeEtcd::start_on(
+            tokio::net::TcpListener::from_std(listener.try_clone().unwrap()).unwrap(),
+            replies,
+        );
+        (fake, runtime)
+    };
+    let healthy = serve(FakeReplies::single_member());
+    let mut replies = FakeReplies::single_member();
+    let status = replies.status.as_mut().unwrap().as_mut().unwrap();
+    status.errors.push(format!("memberID:{} alarm:NOSPACE", status.leader));
+    let env = [("XDG_STATE_HOME", home.path().to_str().unwrap())];
+    let open = || Pty::with_env(200, 40, &["--endpoints", &address], &env);
+    let quit_in_outage = |mut p: Pty| {
+        p.wait("NOSPACE");
+        let before = recordings(&home);
+        p.keys("q");
+        assert!(p.exit().success());
+        wait_for("the recording", || recordings(&home).into_iter().find(|file| !before.contains(file)))
+    };
+    let p = open();
+    p.wait_healthy(1);
+    drop(healthy);
+    let _full = serve(replies);
+    let first = quit_in_outage(p);
+    let later: Vec<_> = (0..10).map(|_| quit_in_outage(open())).collect();
+    wait_for("the removal of a file", || (recordings(&home).len() == 10).then_some(()));
+    assert!(first.exists() && later[9].exists(), "{:?}", recordings(&home));
+    let has_start = |file: &PathBuf| file.to_str().unwrap().contains("-start-auto-");
+    assert_eq!([&first, &later[9]].map(has_start), [true, false]);
 }
 
 #[test]
