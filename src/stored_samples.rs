@@ -1,5 +1,10 @@
-//! Reads the files that release 0.2.0 has stored, on a host with etcd 3.6. Do not write these files again.
-//! `tests/it/recording/stored_formats.rs` has its journal, and `src/recording/tests.rs` its recording.
+//! Reads the files that the releases have stored, on a host with etcd 3.6. Do not write these files again.
+//! Each release has only the kinds of files that it has added or changed.
+//!
+//! `tests/it/recording/stored_formats.rs` has the journal of 0.2.0, and `src/recording/tests.rs` its recording.
+//! `format.rs` and `index.rs` in `src/ops/journal` check each line of the journals, and the index.
+
+mod release_0_3_0;
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;

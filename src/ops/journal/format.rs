@@ -90,8 +90,13 @@ mod tests {
 
     #[test]
     fn stored_lines_are_read_and_written_unchanged() {
+        let journals = [
+            include_str!("../../../tests/data/stopped-operation/8cd2d2c321664890.jsonl"),
+            include_str!("../../../tests/data/release-0.3.0/state/9eee07baa42fa51b.jsonl"),
+            include_str!("../../../tests/data/release-0.3.0/state/c2673db0f6842a61.jsonl"),
+        ];
         let mut steps = Vec::new();
-        for stored in include_str!("../../../tests/data/stopped-operation/8cd2d2c321664890.jsonl").lines() {
+        for stored in journals.into_iter().flat_map(str::lines) {
             let value: Value = serde_json::from_str(stored).unwrap();
             let at = Timestamp::deserialize(&value["at"]).unwrap();
             if let Ok(JournalHeader::<Plan> { by, host, record, body }) = serde_json::from_str(stored) {

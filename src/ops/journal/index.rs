@@ -111,3 +111,21 @@ fn lines_in(mut file: &File, part: Range<u64>) -> impl Iterator<Item = (Range<u6
         Some((start..end, line))
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_index_is_read_and_fits_its_journal() {
+        let journal = Path::new("tests/data/release-0.3.0/state/9eee07baa42fa51b.jsonl");
+        let stored = files::read_to_string(journal.with_extension("index")).unwrap();
+        let index: JournalIndex = serde_json::from_str(&stored).unwrap();
+        assert_eq!(serde_json::to_string(&index).unwrap(), stored);
+        let file = files::open(journal).unwrap();
+        assert_eq!((checksum(&file, index.end), index.parts.len()), (Some(index.checksum), 3));
+        assert!(read_lines(&file, &index.parts, |_, line| {
+            serde_json::from_slice::<serde_json::Value>(line).unwrap();
+        }));
+    }
+}
