@@ -1,17 +1,18 @@
 //! The directory of a sandbox. It is removed at the end, and the jobs of a lab's shell are killed.
 //! If etcdtop is killed, a separate process removes it, or the next sandbox.
+//!
+//! A sandbox is in use while its file `lock` is locked. A process id would prove nothing, because two containers
+//! can share the temporary directory.
 
 use std::ffi::OsString;
-use std::fs;
-use std::io::{self, Read};
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
-use procfs_core::FromRead;
-use procfs_core::process::Stat;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
@@ -24,8 +25,7 @@ use crate::snapshot::is_in_memory;
 
 /// Hidden first argument that starts the process that removes the directory.
 pub const CLEANUP_ARGUMENT: &str = "__lab-janitor";
-const OWNER: &str = "owner";
-const MAX_MARK_SIZE: u64 = 64;
+const LOCK_FILE: &str = "lock";
 
 /// Returns the directory for the directories of sandboxes: `TMPDIR`, else `/tmp`.
 /// If `/tmp` is in memory, it is `/var/tmp`, because the data of a member can be larger than the memory that
@@ -44,12 +44,13 @@ pub fn temp_dir() -> PathBuf {
 #[derive(Debug)]
 pub(super) struct ScratchDirectory {
     dir: TempDir,
+    lock: Option<File>,
     // Dropped after the directory, when nothing is left to remove.
     _cleanup: Option<CleanupProcess>,
 }
 
 impl ScratchDirectory {
-    /// Creates a directory below the temporary directory of the system, with a mark that names this process.
+    /// Creates a directory below the temporary directory of the system, and locks it.
     /// `launcher` is this program.
     /// Without it, only the next sandbox removes the directory if this process is killed.
     pub(super) fn create(launcher: Option<&Path>) -> io::Result<Self> {
@@ -58,10 +59,9 @@ impl ScratchDirectory {
         let dir = files::create_temporary_directory(&below, PREFIX, PathRule::Temporary)?;
         // A volume can give the new directory to a user of this host. That user could read the data.
         PathRule::Temporary.check_existing(dir.path())?;
-        let pid = std::process::id();
-        files::write(dir.path().join(OWNER), format!("{pid} {}", start_time(pid).unwrap_or_default()))?;
+        let lock = create_lock_file(dir.path())?;
         let cleanup = launcher.map(|launcher| CleanupProcess::spawn(dir.path(), launcher)).transpose()?;
-        Ok(Self { dir, _cleanup: cleanup })
+        Ok(Self { dir, lock, _cleanup: cleanup })
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -71,6 +71,8 @@ impl ScratchDirectory {
 
 impl Drop for ScratchDirectory {
     fn drop(&mut self) {
+        // NFS and FUSE do not remove a directory while one of its files is open.
+        drop(self.lock.take());
         if is_removable(self.dir.path()) {
             // The cleanup process and the next sandbox try again.
             let _ = remove(self.dir.path());
@@ -91,20 +93,20 @@ fn is_sandbox_directory(directory: &Path) -> bool {
     files::open_directory(&directory.join("..")).is_ok_and(|parent| is_squashed(stat.uid(), &opened, &parent))
 }
 
-/// Returns whether the directory has a mark and is in the right place. Only such directories are removed.
+/// Returns whether the directory has a lock file and is in the right place. Only such directories are removed.
 fn is_removable(directory: &Path) -> bool {
     is_sandbox_directory(directory)
         && directory.parent() == Some(temp_dir().as_path())
-        && directory.join(OWNER).is_file()
+        && directory.join(LOCK_FILE).is_file()
 }
 
-/// The mark is removed last, so that another process can finish an interrupted removal.
+/// The lock file is removed last, so that another process can finish an interrupted removal.
 fn remove(directory: &Path) -> io::Result<()> {
     if directory.join(ENV_FILE).exists() {
         kill_jobs(directory);
     }
     let opened = files::open_directory(directory)?;
-    for entry in fs::read_dir(path_of(&opened))?.flatten().filter(|e| e.file_name() != OWNER) {
+    for entry in fs::read_dir(path_of(&opened))?.flatten().filter(|e| e.file_name() != LOCK_FILE) {
         if entry.file_type()?.is_dir() {
             fs::remove_dir_all(entry.path())?;
         } else {
@@ -114,12 +116,12 @@ fn remove(directory: &Path) -> io::Result<()> {
     fs::remove_dir_all(directory)
 }
 
-/// Only a shared volume changes the owner. The process id in the mark can be of another host then.
+/// Only a shared volume changes the owner. It may not pass a lock on to other hosts.
 fn may_be_used_by_other_host(directory: &Path) -> bool {
     const MAX_RUN_TIME: Duration = Duration::from_hours(24);
-    let Ok(mark) = directory.join(OWNER).symlink_metadata() else { return true };
-    let age = mark.modified().ok().and_then(|at| at.elapsed().ok()).unwrap_or_default();
-    mark.uid() != rustix::process::getuid().as_raw() && age < MAX_RUN_TIME
+    let Ok(lock) = directory.join(LOCK_FILE).symlink_metadata() else { return true };
+    let age = lock.modified().ok().and_then(|at| at.elapsed().ok()).unwrap_or_default();
+    lock.uid() != rustix::process::getuid().as_raw() && age < MAX_RUN_TIME
 }
 
 /// Kills the processes that were started in the shell of the lab in `directory`.
@@ -150,50 +152,33 @@ fn kill_jobs(directory: &Path) {
 fn remove_stale(below: &Path) {
     let Ok(entries) = fs::read_dir(below) else { return };
     for directory in entries.flatten().map(|entry| entry.path()).filter(|path| is_sandbox_directory(path)) {
-        // No mark: the directory is being created.
-        if SandboxOwner::read_mark(&directory).is_some_and(|owner| !owner.is_running())
-            && !may_be_used_by_other_host(&directory)
-        {
+        if is_unlocked(&directory) && !may_be_used_by_other_host(&directory) {
             // The next sandbox tries again.
             let _ = remove(&directory);
         }
     }
 }
 
-/// The process that created a sandbox.
-/// The start time is part of its identity, because the kernel reuses process ids.
-#[derive(Debug, PartialEq, Eq)]
-struct SandboxOwner {
-    pid: u32,
-    started: String,
-}
-
-impl SandboxOwner {
-    /// The mark contains a process id and its start time. Links, pipes, long files and files of other users
-    /// are ignored, because any user can write to the temporary directory.
-    fn read_mark(directory: &Path) -> Option<Self> {
-        let file = Directory::with_rule(directory, PathRule::Temporary)
-            .ok()?
-            .open_writable(&directory.join(OWNER))
-            .ok()?;
-        if file.metadata().ok()?.len() > MAX_MARK_SIZE {
-            return None;
+/// The file gets its name only when it is locked. The process id in it is for people.
+fn create_lock_file(directory: &Path) -> io::Result<Option<File>> {
+    let mut lock = None;
+    files::write_with(&directory.join(LOCK_FILE), |new| {
+        // On a file system without locks, `is_unlocked` fails too.
+        if new.try_lock().is_ok() {
+            lock = Some(new.try_clone()?);
         }
-        let mut mark = String::new();
-        file.take(MAX_MARK_SIZE).read_to_string(&mut mark).ok()?;
-        let (pid, started) = mark.split_once(' ')?;
-        Some(Self { pid: pid.parse().ok()?, started: started.to_owned() })
-    }
-
-    /// Returns false also if another process has the id now.
-    fn is_running(&self) -> bool {
-        start_time(self.pid).is_some_and(|now| now == self.started)
-    }
+        writeln!(new, "{}", std::process::id())
+    })?;
+    Ok(lock)
 }
 
-/// Returns the start of a process, in ticks of the kernel since the boot.
-fn start_time(pid: u32) -> Option<String> {
-    Some(Stat::from_file(format!("/proc/{pid}/stat")).ok()?.starttime.to_string())
+/// Returns false without a lock file, because the directory is being created. Links, pipes and files of other
+/// users do not count, because any user can write to the temporary directory.
+fn is_unlocked(directory: &Path) -> bool {
+    let Ok(opened) = Directory::with_rule(directory, PathRule::Temporary) else { return false };
+    // NFS gives an exclusive lock only on a file that is open for writing.
+    let Ok(file) = opened.open_writable(&directory.join(LOCK_FILE)) else { return false };
+    file.try_lock().is_ok()
 }
 
 /// Members that are being killed may still write to the directory, so the removal is repeated.
@@ -211,7 +196,7 @@ pub fn cleanup_main(mut args: impl Iterator<Item = OsString>) -> io::Result<()> 
     }
     let mut outcome = Ok(());
     for _ in 0..REMOVAL_TRIES {
-        // A member that has just started can create its data directory after the mark is gone.
+        // A member that has just started can create its data directory after the lock file is gone.
         if !is_sandbox_directory(&directory) {
             return Ok(());
         }
@@ -248,50 +233,35 @@ impl Drop for CleanupProcess {
 mod tests {
     use super::*;
 
+    fn sandbox_in(below: &TempDir, name: &str) -> PathBuf {
+        let path = below.path().join(format!("{PREFIX}{name}"));
+        fs::create_dir(&path).unwrap();
+        path
+    }
+
     #[test]
-    fn only_directories_of_dead_processes_are_removed() {
+    fn only_the_lock_decides_whether_a_directory_is_removed() {
         let below = TempDir::new().unwrap();
-        let directory = |name: &str, owner: Option<String>| {
-            let path = below.path().join(format!("{PREFIX}{name}"));
-            fs::create_dir(&path).unwrap();
-            if let Some(owner) = owner {
-                fs::write(path.join(OWNER), owner).unwrap();
-            }
-            path
-        };
-        let pid = std::process::id();
-        let living = directory("living", Some(format!("{pid} {}", start_time(pid).unwrap())));
-        let reused = directory("reused", Some(format!("{pid} 1")));
-        let dead = directory("dead", Some(format!("{} 5", u32::MAX)));
-        let unmarked = directory("unmarked", None);
+        let [used, killed, new] = ["used", "killed", "new"].map(|name| sandbox_in(&below, name));
+        let _lock = create_lock_file(&used).unwrap().unwrap();
+        // The id is of another container: no process has it here. This process has that of the killed one.
+        fs::write(used.join(LOCK_FILE), u32::MAX.to_string()).unwrap();
+        create_lock_file(&killed).unwrap().unwrap().unlock().unwrap();
         remove_stale(below.path());
-        assert!(living.exists() && unmarked.exists());
-        assert!(!reused.exists() && !dead.exists());
+        assert_eq!([used, killed, new].map(|path| path.exists()), [true, false, true]);
     }
 
     /// Any user can write to the temporary directory.
     #[test]
-    fn invalid_owner_file_is_ignored() {
+    fn link_or_pipe_is_no_lock_file() {
         let below = TempDir::new().unwrap();
-        let directory = below.path().join(format!("{PREFIX}x"));
-        fs::create_dir(&directory).unwrap();
-        let (mark, own) = (directory.join(OWNER), below.path().join("own"));
-        let pid = std::process::id();
-        let text = format!("{pid} {}", start_time(pid).unwrap());
-        fs::write(&own, &text).unwrap();
-        fs::write(&mark, &text).unwrap();
-        assert!(SandboxOwner::read_mark(&directory).unwrap().is_running());
-        fs::write(&mark, "1".repeat(65)).unwrap();
-        assert_eq!(SandboxOwner::read_mark(&directory), None, "too long");
-        fs::remove_file(&mark).unwrap();
-        std::os::unix::fs::symlink(&own, &mark).unwrap();
-        assert_eq!(SandboxOwner::read_mark(&directory), None, "a link");
-        fs::remove_file(&mark).unwrap();
-        // Opening a pipe for reading would block.
-        rustix::fs::mknodat(rustix::fs::CWD, &mark, rustix::fs::FileType::Fifo, 0o600.into(), 0).unwrap();
-        assert_eq!(SandboxOwner::read_mark(&directory), None, "a pipe");
+        let [linked, piped] = ["link", "pipe"].map(|name| sandbox_in(&below, name));
+        let other = below.path().join("other");
+        fs::write(&other, "").unwrap();
+        std::os::unix::fs::symlink(&other, linked.join(LOCK_FILE)).unwrap();
+        rustix::fs::mkfifoat(rustix::fs::CWD, piped.join(LOCK_FILE), 0o600.into()).unwrap();
         remove_stale(below.path());
-        assert!(directory.exists());
+        assert!(linked.exists() && piped.exists());
     }
 
     #[test]
@@ -299,7 +269,7 @@ mod tests {
         let elsewhere = TempDir::new().unwrap();
         let directory = elsewhere.path().join(format!("{PREFIX}x"));
         fs::create_dir(&directory).unwrap();
-        fs::write(directory.join(OWNER), "1 1").unwrap();
+        fs::write(directory.join(LOCK_FILE), "1").unwrap();
         assert!(!is_removable(&directory), "not in the place of labs");
         let (scratch, link) =
             (ScratchDirectory::create(None).unwrap(), temp_dir().join(format!("{PREFIX}link")));

@@ -94,7 +94,7 @@ fn lab_processes(directories: &[PathBuf]) -> Vec<String> {
 /// The temporary directories of a lab.
 fn directories(pid: i32) -> Vec<PathBuf> {
     let is_owned = |path: &PathBuf| {
-        std::fs::read_to_string(path.join("owner")).is_ok_and(|o| o.starts_with(&format!("{pid} ")))
+        std::fs::read_to_string(path.join("lock")).is_ok_and(|text| text.trim() == pid.to_string())
     };
     std::fs::read_dir(etcdtop::sandbox::temp_dir())
         .unwrap()

@@ -73,8 +73,8 @@ fn cron_jobs_work_on_a_volume_that_changes_the_owner() {
          /bindfs/bin/bindfs --create-for-user=1234 /export /var/lib/etcdtop
          /bindfs/bin/bindfs --create-for-user=1234 /other /nfs
          cd /var/lib/etcdtop; mkdir etcdtop-lab-killed etcdtop-lab-other-host
-         echo '1 1' | tee etcdtop-lab-killed/owner >etcdtop-lab-other-host/owner
-         touch -d '2 days ago' /export/etcdtop-lab-killed/owner etcdtop-lab-killed/owner",
+         touch etcdtop-lab-killed/lock etcdtop-lab-other-host/lock
+         touch -d '2 days ago' /export/etcdtop-lab-killed/lock etcdtop-lab-killed/lock",
     );
     for job in ["snapshot save --verify=drill", "compact --keep 0 --yes"] {
         let run = m1.try_run(&format!("TMPDIR=/var/lib/etcdtop etcdtop {job}")).expect_code(0);
@@ -89,6 +89,45 @@ fn cron_jobs_work_on_a_volume_that_changes_the_owner() {
     }
     assert_eq!(m1.run("find /other /export/theirs -mindepth 1"), "");
     m1.run("TMPDIR=/tmp etcdtop snapshot drill");
+}
+
+/// Each container has its own process ids, and both have one volume for `TMPDIR`.
+#[test]
+fn drill_removes_the_lab_of_another_container_only_after_its_kill() {
+    const CONTAINER: &str = "TMPDIR=/volume unshare --pid --fork --kill-child --mount-proc";
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    m1.run("mkdir /volume; etcdtop snapshot save /root/a.db");
+    m1.run(&format!(
+        "{CONTAINER} etcdtop lab --members=1 --load=none --no-dashboard </dev/null >/root/lab.log 2>&1 &
+         echo $! >/root/lab.pid"
+    ));
+    wait_for("the lab", || m1.find_in_file("/root/lab.log", "http://127."));
+    let drill = format!("{CONTAINER} etcdtop snapshot drill /root/a.db");
+    let count = "find /volume -path '*/member/snap/db' | wc -l";
+    assert_eq!(m1.run(&format!("{drill} && {count}")), "1");
+
+    // The process that would remove the directory is killed first.
+    m1.run("lab=$(pgrep -P $(cat /root/lab.pid)); kill -STOP $lab; kill -KILL $(pgrep -P $lab) $lab");
+    wait_for("the end of the lab", || m1.try_run("flock --nonblock /volume/*/lock true").into_result());
+    assert_eq!(m1.run(count), "1");
+    assert_eq!(m1.run(&format!("{drill} && ls /volume")), "");
+}
+
+#[test]
+fn memory_that_cannot_be_read_for_a_moment_still_shows_a_loss() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    let save = "etcdtop snapshot save /root/backups/";
+    m1.run(&format!("{0}; {0}; {save}", etcdctl(m1, "put key value")));
+    m1.run("systemctl stop etcd; rm -r /var/lib/etcd/member; systemctl start etcd");
+    wait_until_healthy(&cluster.hosts[..1]);
+    let files = "/var/lib/etcdtop/clusters/* /var/lib/etcdtop/snapshot-directories.json";
+    let before = m1.run(&format!("chown etcd {files}; sha256sum {files}"));
+    m1.try_run("etcdtop health").expect_text("this-host.json cannot be read");
+    m1.run("etcdtop snapshot save /root/other/");
+    assert_eq!(m1.run(&format!("chown root {files}; sha256sum {files}")), before);
+    m1.try_run("etcdtop health").expect_code(2).expect_text("has lost data");
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::support::wrapped_etcd::WrappedEtcd;
 
 fn lab_directories(pid: i32) -> usize {
     let is_owned = |path: std::path::PathBuf| {
-        std::fs::read_to_string(path.join("owner")).is_ok_and(|o| o.starts_with(&format!("{pid} ")))
+        std::fs::read_to_string(path.join("lock")).is_ok_and(|text| text.trim() == pid.to_string())
     };
     std::fs::read_dir(etcdtop::sandbox::temp_dir()).unwrap().flatten().filter(|e| is_owned(e.path())).count()
 }

@@ -213,7 +213,7 @@ fn plan_is_not_confirmed_by_accident() {
         assert!(shown.contains(&format!("defragment {member}: done")), "{shown}");
     }
     let lab = std::fs::read_dir(state.path()).unwrap().flatten().map(|e| e.path());
-    let lab = lab.filter(|p| p.join("owner").exists()).collect::<Vec<_>>();
+    let lab = lab.filter(|p| p.join("lock").exists()).collect::<Vec<_>>();
     let journal =
         std::fs::read_dir(etcdtop::lab::state_directory(&lab[0])).unwrap().flatten().map(|e| e.path());
     let journal = journal.filter(|p| p.extension().is_some_and(|e| e == "jsonl")).collect::<Vec<_>>();
