@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use etcdtop::sandbox::SandboxOptions;
 use tempfile::TempDir;
 
-use crate::common::proxy::free_port;
+use crate::common::proxy::{FaultProxy, free_port};
 use crate::common::run::{RunOutput, json, run_with};
 use crate::common::wait_timeout;
 use crate::support::cluster::TestCluster;
@@ -105,6 +105,46 @@ async fn drill_takes_the_newest_file_of_its_context() {
     laptop.expect_drill("--context=prod snapshot drill", &newest);
     fs::write(&newest, "damaged").unwrap();
     laptop.run("--context=prod snapshot drill", 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn drill_knows_its_cluster_by_any_address() {
+    // Both get the same member id. A single member never connects to its peer URL.
+    let (prod, pay) = two_clusters(|| vec![(free_port(), "127.0.0.1:1".into())]).await;
+    let laptop = Laptop::new(&prod, &pay);
+    let direct = prod.endpoints_text().replace("http://", "");
+    let balancer = FaultProxy::to(direct.clone()).await;
+    let localhost = direct.replace("127.0.0.1", "localhost");
+    let contexts =
+        [("balanced", &balancer.address), ("local", &localhost), ("unknown", &"127.0.0.1:1".into())];
+    let contexts =
+        contexts.map(|(name, endpoint)| format!("[contexts.{name}]\nendpoints = ['{endpoint}']\n"));
+    fs::write(laptop.config(), contexts.concat()).unwrap();
+    let by_etcdctl = |cluster: &TestCluster, name: &str| {
+        let file = laptop.0.path().join(name);
+        cluster.etcdctl(&["put", name, "value"]);
+        cluster.etcdctl(&["snapshot", "save", file.to_str().unwrap()]);
+        file
+    };
+    let of_prod = by_etcdctl(&prod, "a.db");
+    let of_pay = by_etcdctl(&pay, "b.db");
+    let drill = |context: &str, code| {
+        laptop
+            .run(&format!("--context={context} snapshot drill {} -o json", laptop.0.path().display()), code)
+            .err
+    };
+    assert!(drill("balanced", 0).contains(of_pay.to_str().unwrap()), "the skipped file is named");
+
+    // Retention removes nothing that may be of another cluster.
+    let saved = [0, 1].map(|_| laptop.save(&pay, &format!("--endpoints={}", pay.endpoints_text())));
+    laptop.run("--context=balanced snapshot prune --keep-last=1 --yes", 3);
+    assert!(saved.iter().all(|file| file.exists()));
+
+    drop((prod, pay));
+    fs::remove_file(of_pay).unwrap();
+    drill("balanced", 0);
+    drill("local", 0);
+    assert!(drill("unknown", 1).contains(of_prod.to_str().unwrap()));
 }
 
 #[tokio::test(flavor = "multi_thread")]

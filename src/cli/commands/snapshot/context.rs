@@ -1,23 +1,32 @@
 //! Limits `prune` and `drill` to the snapshots of the context in effect. It needs no running cluster.
 //!
 //! A snapshot is of the context if it was saved with it. One without a context, as of another tool, counts
-//! if a member has an endpoint of the context. The drill removes nothing, so it also accepts a peer URL that
-//! another snapshot of the context has.
+//! if a member has an endpoint of the context.
+//!
+//! An endpoint can be spelled in many ways, or be a load balancer. The drill removes nothing, so it also accepts
+//! a file that has a member of the context's cluster. Two clusters can have the same member ids, so `prune` does not.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use color_eyre::Result;
+use color_eyre::eyre::bail;
 
-use crate::cli::connect::inputs;
+use crate::cli::connect::{first_poll, inputs, is_reachable};
 use crate::cli::global_args::GlobalArgs;
 use crate::cli::plugin;
-use crate::config::{context_in_effect, twins_of};
-use crate::model::text::printable;
+use crate::cli::runtime::{DIRECTORY_TIMEOUT, run_async};
+use crate::config::{Settings, context_in_effect, load, twins_of};
+use crate::etcd::ConnectionOptions;
+use crate::model::text::{printable, quoted_path};
 use crate::model::units::quantity;
-use crate::model::{Endpoint, UntrustedText};
-use crate::ops::is_generated_name;
-use crate::snapshot::{DirectoryListing, SavedSnapshot, Snapshot, stored_members};
+use crate::model::{Endpoint, KeyRecord, MemberId, UntrustedText};
+use crate::ops::{SnapshotLister, is_generated_name};
+use crate::os::blocking::call_with_timeout;
+use crate::poll::PollOptions;
+use crate::poll::memory::memory_of_selected_cluster;
+use crate::snapshot::{DirectoryListing, SavedSnapshot, Snapshot, is_of_cluster, stored_members};
 
 pub(super) struct Context {
     pub(super) name: String,
@@ -72,32 +81,104 @@ impl Context {
         });
         listing.snapshots = own;
         listing.partial_files.retain(|file| is_generated_name(file, &self.name));
-        self.note_skipped(others.len(), "snapshot");
+        if !others.is_empty() {
+            let skipped = quantity(others.len() as u64, "snapshot");
+            note!("skipped {skipped}: not of context {}", printable(&self.name));
+        }
         others.iter().filter(|saved| is_without_context(saved)).count()
     }
 
-    /// `saved` must start with the newest.
-    pub(super) fn newest<'a>(&self, saved: &[&'a SavedSnapshot]) -> Option<&'a Path> {
+    /// `saved` must start with the newest, and must not be empty.
+    ///
+    /// # Errors
+    /// No file is of this context.
+    pub(super) fn newest<'a>(&self, global: &GlobalArgs, saved: &[&'a SavedSnapshot]) -> Result<&'a Path> {
         let own = saved.iter().filter(|s| s.metadata.is_some() && self.has_saved(s));
         let peer_urls: BTreeSet<_> = own.flat_map(|s| MemberUrls::read(s).peer).collect();
-        let position = saved.iter().position(|s| self.has_saved(s) || self.may_drill(s, &peer_urls))?;
-        self.note_skipped(position, "newer snapshot");
-        Some(&saved[position].path)
+        let cluster = LazyCell::new(|| ContextCluster::find(global));
+        let position = saved.iter().position(|s| {
+            self.has_saved(s) || (s.context().is_none() && (self.has_urls(s, &peer_urls) || cluster.has(s)))
+        });
+        let name = printable(&self.name);
+        let Some(position) = position else {
+            bail!(
+                "no snapshot of context {name}: skipped {}. Save one. If a skipped file is of this cluster, \
+                 name it: etcdtop snapshot drill {}",
+                describe_files(saved),
+                quoted_path(&saved[0].path)
+            );
+        };
+        if position > 0 {
+            note!("skipped {}: newer, but not of context {name}", describe_files(&saved[..position]));
+        }
+        Ok(&saved[position].path)
     }
 
-    fn may_drill(&self, saved: &SavedSnapshot, peer_urls: &BTreeSet<String>) -> bool {
-        if saved.context().is_some() {
-            return false;
-        }
-        let urls = MemberUrls::read(saved);
+    fn has_urls(&self, saved: &SavedSnapshot, peer_urls: &BTreeSet<String>) -> bool {
+        let mut urls = MemberUrls::read(saved);
+        let other_spellings = urls.client.iter().filter_map(|url| other_spelling_of_localhost(url));
+        urls.client.extend(other_spellings.collect::<Vec<_>>());
         // A file that cannot be read may be the newest of this cluster.
         urls.peer.is_empty() || !urls.peer.is_disjoint(peer_urls) || self.has_endpoint(&urls)
     }
+}
 
-    fn note_skipped(&self, count: usize, what: &str) {
-        if count > 0 {
-            note!("skipped {}: not of context {}", quantity(count as u64, what), printable(&self.name));
+fn other_spelling_of_localhost(url: &str) -> Option<String> {
+    let url = Endpoint::parse(url).ok()?;
+    let other = match url.host() {
+        "localhost" => "127.0.0.1",
+        "127.0.0.1" | "::1" => "localhost",
+        _ => return None,
+    };
+    Some(format!("{other}:{}", url.tcp_port()?))
+}
+
+/// Names the first file, and counts the others.
+fn describe_files(saved: &[&SavedSnapshot]) -> String {
+    match saved {
+        [] => String::new(),
+        [only] => only.path.display().to_string(),
+        [first, others @ ..] => format!("{} and {} more", first.path.display(), others.len()),
+    }
+}
+
+/// The cluster to which the endpoints of the context lead. It has no members if that is unknown.
+#[derive(Default)]
+struct ContextCluster {
+    members: Vec<MemberId>,
+    record: Option<KeyRecord>,
+}
+
+impl ContextCluster {
+    /// Asks the cluster. If that fails, it uses what an earlier run has seen.
+    fn find(global: &GlobalArgs) -> Self {
+        // The plugin would need a pod for its certificates.
+        if global.plugin.is_active {
+            return Self::default();
         }
+        let Ok(settings) = load(&inputs(global)) else { return Self::default() };
+        if let Ok(cluster) = run_async(Box::pin(Self::ask(&settings))) {
+            return cluster;
+        }
+        let memory = call_with_timeout(DIRECTORY_TIMEOUT, move || memory_of_selected_cluster(&settings));
+        let Some(Some(memory)) = memory else { return Self::default() };
+        Self { members: memory.record.members.iter().map(|(id, _)| *id).collect(), record: None }
+    }
+
+    async fn ask(settings: &Settings) -> Result<Self> {
+        let options = PollOptions::discover(settings, ConnectionOptions::from_settings(settings)?).await?;
+        let (poller, view) = first_poll(settings, options).await?;
+        if !is_reachable(&view) {
+            bail!("no member responds");
+        }
+        let members = view.members.iter().filter_map(|m| m.id).collect();
+        Ok(Self { members, record: SnapshotLister::new(poller.handle()).record().await })
+    }
+
+    fn has(&self, saved: &SavedSnapshot) -> bool {
+        !self.members.is_empty()
+            && Snapshot::open(&saved.path)
+                .is_ok_and(|file| is_of_cluster(&file, &self.members, self.record.as_ref()))
     }
 }
 

@@ -22,7 +22,6 @@ use crate::cli::runtime::{
 use crate::config::{OutputFormat, Settings, parse_positive_duration, snapshot_dir};
 use crate::drill::{DrillError, DrillReport, drill};
 use crate::host::{HostFiles, describe_needed_token, stored_setups};
-use crate::model::text::printable;
 use crate::os::programs;
 use crate::os::signals::Signals;
 use crate::snapshot::{SnapshotMetadata, Verification, is_outdated, list, verify_and_store};
@@ -51,18 +50,12 @@ impl DrillArgs {
         let listing = list(&directory).map_err(|e| eyre!("no snapshot in {name} can be used: {e}"))?;
         let all = &listing.snapshots;
         let current: Vec<_> = all.iter().filter(|saved| !is_outdated(saved, all)).collect();
-        let Some(context) = Context::find_with_twins(global)? else {
-            let Some(newest) = current.first() else {
-                bail!("no snapshot in {name}: save one, or name another directory");
-            };
-            return Ok(newest.path.clone());
+        let Some(newest) = current.first() else {
+            bail!("no snapshot in {name}: save one, or name another directory");
         };
-        match context.newest(&current) {
-            Some(file) => Ok(file.to_owned()),
-            None => bail!(
-                "no snapshot of context {} in {name}: save one, or name a file",
-                printable(&context.name)
-            ),
+        match Context::find_with_twins(global)? {
+            Some(context) => Ok(context.newest(global, &current)?.to_owned()),
+            None => Ok(newest.path.clone()),
         }
     }
 }

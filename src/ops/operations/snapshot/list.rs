@@ -118,7 +118,7 @@ impl SnapshotLister {
 
     /// A key of the cluster that identifies it, from a follower if possible.
     /// None if the store is empty or no member returns one.
-    pub(in crate::ops) async fn record(&self) -> Option<KeyRecord> {
+    pub(crate) async fn record(&self) -> Option<KeyRecord> {
         let mut known = self.record.lock().await;
         let view = self.poll.view();
         let prefixes = record_prefixes(&view);
