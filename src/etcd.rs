@@ -19,6 +19,7 @@ pub(crate) mod probe;
 pub(crate) mod ranges;
 mod stream;
 mod tls;
+pub(crate) mod v2;
 
 pub use connection::Connection;
 pub(crate) use connection::own_reads;

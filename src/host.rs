@@ -22,7 +22,7 @@ mod sudo;
 
 pub use crate::os::mounts::{PROBE_ARGUMENT, probe_main};
 pub(crate) use data::disks::may_share_disk_with_etcd;
-pub(crate) use data::mounts::missing_mount_of_new_directory;
+pub(crate) use data::mounts::missing_mount;
 pub use data::reader::DataReader;
 pub use data::repair_evidence::{MemberFiles, RememberedState, read_repair_evidence};
 pub(crate) use data::restore_journal::{ReplayedWal, RestoreEntry, RestoreStart};

@@ -17,6 +17,7 @@ pub(crate) mod status;
 pub mod text;
 mod time_span;
 pub mod units;
+mod v2_store;
 pub mod version;
 
 pub use cluster::connection::{ConnectionFlag, ConnectionFlags};
@@ -38,3 +39,4 @@ pub use text::named_member::{DEFAULT_MEMBER_NAME, MemberGroup, MemberKey, NamedM
 pub(crate) use text::sentence::sentence;
 pub use text::sentence::{Part, Sentence};
 pub use time_span::TimeSpan;
+pub use v2_store::V2Store;

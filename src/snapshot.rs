@@ -45,8 +45,8 @@ pub use directory::replace::{PlacementReport, describe_many_holds_in, rename_par
 pub use directory::retention::{PruneDecision, PruneResult, RetentionPolicy, apply_retention, prune};
 pub use directory::rollback::{RiskyOperation, RollbackPoint};
 pub use free_space::{
-    DirectoryError, DirectorySpace, RESTORE_WAL_SIZE, check_directory, create_file_on_disk, is_in_memory,
-    spare_space, writable_space,
+    DirectoryError, DirectorySpace, FstabEntry, RESTORE_WAL_SIZE, check_directory, create_file_on_disk,
+    is_in_memory, spare_space, writable_space,
 };
 pub use restore::{Platform, RestoredState, UnknownMembersError, restored_cluster_id, restored_members};
 pub use verify::checks::{

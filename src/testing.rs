@@ -245,6 +245,7 @@ pub(crate) fn listing() -> DirectoryListing {
             last_drill_at: None,
             is_after_change: false,
             has_no_leader: false,
+            lacks_v2_keys: false,
             rollback: None,
             keys_without_lease: None,
             loss_count: 0,

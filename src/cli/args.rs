@@ -429,7 +429,10 @@ mod tests {
     #[test]
     fn each_setting_has_a_flag() {
         // `notifications` is a lasting preference, so it has only a variable and a key in the config file.
-        for setting in SETTINGS.iter().filter(|setting| setting.name != "notifications") {
+        // `--skip-v2-keys` is not global: for a recovery it accepts a loss, which no setting may do.
+        for setting in
+            SETTINGS.iter().filter(|setting| !matches!(setting.name, "notifications" | "skip_v2_keys"))
+        {
             let value = match setting.name {
                 "output" => "jsonl",
                 "color" => "never",

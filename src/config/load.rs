@@ -483,6 +483,7 @@ impl SettingsReader<'_> {
             log_file: self.path("log_file")?,
             snapshot_dir: self.path("snapshot_dir")?,
             max_snapshot_age: self.optional("max_snapshot_age", parse_positive_duration)?,
+            skip_v2_keys: self.value("skip_v2_keys", "false", parse_switch)?,
             temp_dir: self.path("temp_dir")?,
             on_hangup: self.value("on_hangup", "step", parse_choice)?,
             test_key_prefix: self.value("test_key_prefix", "etcdtop/", parse_text)?,

@@ -74,6 +74,7 @@ pub static SETTINGS: &[Setting] = &[
     setting("read_only"),
     setting("snapshot_dir"),
     setting("max_snapshot_age"),
+    setting("skip_v2_keys"),
     setting("temp_dir"),
     setting("on_hangup"),
     setting("test_key_prefix"),

@@ -173,6 +173,8 @@ pub struct Settings {
     pub snapshot_dir: Option<Sourced<PathBuf>>,
     /// An older snapshot, or none, is a warning.
     pub max_snapshot_age: Option<Sourced<Duration>>,
+    /// A save does not fail for keys of the v2 API. It never lets a recovery drop them.
+    pub skip_v2_keys: Sourced<bool>,
     pub temp_dir: Option<Sourced<PathBuf>>,
     pub on_hangup: Sourced<OnHangup>,
     /// The test key, which proves that writes work, has this prefix.

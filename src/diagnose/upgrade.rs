@@ -35,7 +35,7 @@ use crate::model::{ClusterEvidence, ClusterView, Part, Severity};
 
 pub use self::check::UpgradeCheck;
 pub use self::evidence::UpgradeEvidence;
-pub use self::from_3_5::{MemberLists, MemberStores, V2Store, members_to_read};
+pub use self::from_3_5::{MemberLists, MemberStores, members_to_read};
 
 /// The release that etcd's upgrade guide asks for.
 const MIN_3_6: Release = Release(3, 6, 11);

@@ -11,7 +11,7 @@ use super::operations::snapshot::drill_check::DrillOutcome;
 use super::plan::{Step, StepAction};
 use crate::model::cluster::hashes::HashCheck;
 use crate::model::units::{latency, short_duration};
-use crate::model::{Bytes, Sentence, Severity, sentence};
+use crate::model::{Bytes, Sentence, Severity, V2Store, sentence};
 use crate::snapshot::{HeldSnapshot, UnheldLoss};
 
 /// How a step ended. Each text gives the reason.
@@ -151,6 +151,9 @@ pub struct StepStats {
     /// The member that has sent the snapshot had no leader.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_no_leader: bool,
+    /// What the v2 API has shown at the time of the snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub v2_store: Option<V2Store>,
     #[serde(skip)]
     pub drill: Option<Box<DrillOutcome>>,
     /// What had filled the db, according to the snapshot of a recovery.

@@ -25,6 +25,14 @@ pub fn spare_space(size: Bytes) -> Bytes {
     if size.0 <= SMALL_FILE_SIZE { size } else { Bytes(size.0.clamp(MIN_SPARE_SPACE, MAX_SPARE_SPACE)) }
 }
 
+/// An entry of `/etc/fstab`. Its source and its options are left out, because they can have a password.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FstabEntry {
+    pub point: PathBuf,
+    /// Starts at 1.
+    pub line: usize,
+}
+
 /// Why a file cannot be saved in a directory. Recordings store only its text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DirectoryError {
@@ -36,8 +44,12 @@ pub enum DirectoryError {
     UnknownSpace(PathBuf, Errno),
     #[error("{0} is in memory")]
     InMemory(PathBuf),
-    #[error("{0} is in /etc/fstab, and is not mounted")]
-    NotMounted(PathBuf),
+    #[error("{} is in /etc/fstab, and is not mounted", entry.point.display())]
+    NotMounted {
+        entry: FstabEntry,
+        /// The space on the disk below the mount point. `None` if no file can be saved there.
+        space: Option<DirectorySpace>,
+    },
     #[error("{0} does not respond")]
     Timeout(PathBuf),
     #[error("{directory} has {free} free, {what} needs {size}, and {spare} must stay free")]

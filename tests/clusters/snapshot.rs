@@ -14,3 +14,4 @@ mod random_nights;
 mod rollback_points;
 mod second_save;
 mod source;
+mod v2_keys;

@@ -2,7 +2,7 @@
 
 use itertools::Itertools;
 
-use crate::etcd_hosts::EtcdHosts;
+use crate::etcd_hosts::{EtcdHosts, etcdctl};
 use crate::host::Host;
 use crate::terminal::HostTerminal;
 use crate::wait_for;
@@ -20,7 +20,7 @@ fn files_below_mount_point(host: &Host) -> String {
 }
 
 #[test]
-fn no_command_creates_a_directory_below_a_missing_mount() {
+fn no_command_saves_below_a_missing_mount() {
     let cluster = EtcdHosts::start_members(1);
     let m1 = &cluster.hosts[0];
     prepare(m1);
@@ -32,6 +32,7 @@ fn no_command_creates_a_directory_below_a_missing_mount() {
             m1.address
         ),
     );
+    m1.run(&etcdctl(m1, "put key value"));
     m1.run("etcdtop snapshot save /root/a.db");
     for (command, code) in [
         ("etcdtop snapshot save /var/link/etcd/", 3),
@@ -41,6 +42,11 @@ fn no_command_creates_a_directory_below_a_missing_mount() {
         ("etcdtop snapshot save /var/link/etcd/ --all-contexts --config=/root/fleet.toml", 3),
         ("etcdtop snapshot save /root/b.db --copy-to=/var/link/etcd", 1),
         ("etcdtop snapshot copy /root/a.db /var/link/etcd", 1),
+        ("etcdtop snapshot save /var/link/", 3),
+        ("cd /var/link; etcdtop snapshot save a.db", 3),
+        ("etcdtop snapshot save /root/c.db --copy-to=/var/link", 1),
+        ("etcdtop snapshot copy /root/c.db /var/link", 1),
+        ("etcdtop delete key --yes --snapshot-dir=/var/link", 3),
     ] {
         m1.try_run(command).expect_code(code).expect_text("/mnt/my backup is in /etc/fstab");
         assert_eq!(files_below_mount_point(m1), "", "{command}");
@@ -51,11 +57,49 @@ fn no_command_creates_a_directory_below_a_missing_mount() {
     let lines = refusal.out.lines().chain(refusal.err.lines()).map(str::trim);
     m1.run(lines.filter(|line| line.ends_with(MOUNT)).exactly_one().ok().unwrap());
     m1.run("etcdtop snapshot save '/mnt/my backup/etcd/' && etcdutl snapshot status /var/link/etcd/*.db");
+    m1.run("etcdtop snapshot save /var/link/ && etcdtop snapshot copy /root/a.db /var/link");
     m1.run("umount '/mnt/my backup'");
     assert_eq!(files_below_mount_point(m1), "");
 
-    // etcdctl saves into a directory that exists, too.
-    m1.run("etcdtop snapshot save /var/link/a.db && etcdtop snapshot save /mnt/other/");
+    m1.run("etcdtop snapshot save /mnt/other/");
+}
+
+#[test]
+fn save_works_after_the_stale_entry_is_removed() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    prepare(m1);
+    m1.run("sed -i '1i # disks' /etc/fstab; mkdir /var/link/etcd");
+    let save = "etcdtop snapshot save /var/link/etcd/a.db";
+    m1.try_run(save).expect_code(3).expect_text("line 2 of /etc/fstab");
+    m1.run(&format!("sed -i 2d /etc/fstab; {save}"));
+}
+
+#[test]
+fn recovery_from_nospace_saves_its_snapshot_without_the_mount() {
+    let cluster = EtcdHosts::start_with("ETCD_QUOTA_BACKEND_BYTES=2000000\n", 1);
+    let m1 = &cluster.hosts[0];
+    prepare(m1);
+    m1.run(&format!("while head -c 200000 /dev/zero | {}; do :; done", etcdctl(m1, "put key")));
+    m1.try_run("etcdtop snapshot save /var/link/etcd/").expect_code(3);
+    let recover = "etcdtop recover nospace --keep=0 --yes --snapshot-dir=/var/link/etcd";
+    m1.try_run(recover).expect_code(0).expect_text("/mnt/my backup is in /etc/fstab");
+    m1.run("etcdtop snapshot verify /var/link/etcd/*.db");
+}
+
+#[test]
+fn survivor_of_a_lost_quorum_saves_without_the_mount() {
+    let cluster = EtcdHosts::start_members(2);
+    let [m1, m2] = &cluster.hosts[..2] else { unreachable!() };
+    prepare(m1);
+    m2.run("systemctl stop etcd");
+    wait_for("the loss of the leader", || {
+        let status = m1.try_run(&etcdctl(m1, "endpoint status"));
+        if status.out.contains("no leader") { Ok(()) } else { Err(status.to_string()) }
+    });
+    let save = m1.try_run("etcdtop snapshot save /var/link/a.db --timeout=40s");
+    save.expect_code(1).expect_text("/mnt/my backup is in /etc/fstab");
+    m1.run("etcdtop snapshot verify /var/link/a.db");
 }
 
 #[test]

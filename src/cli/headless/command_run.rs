@@ -223,7 +223,7 @@ impl CommandRun {
             message.reason = sentence!("{effect}: {}", &message.reason);
         }
         let (tone, label) = match self.result {
-            RunResult::SavedWithoutLeader => (Tone::Warning, "saved"),
+            RunResult::SavedWithoutLeader | RunResult::SavedWithoutV2Keys => (Tone::Warning, "saved"),
             RunResult::Refused => (Tone::Critical, "refused"),
             RunResult::Stopped => (Tone::Critical, "stopped"),
             RunResult::Unknown => (Tone::Critical, "unknown"),

@@ -35,8 +35,9 @@ use crate::model::{ClusterEvidence, ClusterView, MemberView, Sentence, sentence}
 use crate::ops::engine::launch::{self, PreparedOperation, access_mode};
 use crate::ops::journal::history::OperationHistory;
 use crate::ops::journal::other_operation::{LockStatus, read_lock};
-use crate::ops::operations::snapshot::save::{remove_stale_parts, snapshot_space};
+use crate::ops::operations::snapshot::save::remove_stale_parts;
 use crate::ops::operations::snapshot::source::{choose_source, has_no_leader};
+use crate::ops::operations::snapshot::space::snapshot_space;
 use crate::ops::plan::conditions::{self, Condition, Refusal};
 use crate::ops::plan::guard::{AccessMode, refusal};
 use crate::ops::plan::planner::{self, PlanError, PlanInput};

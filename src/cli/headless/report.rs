@@ -28,6 +28,8 @@ pub enum RunResult {
     Planned,
     /// The snapshot is complete, but may lack writes.
     SavedWithoutLeader,
+    /// The snapshot is complete, but the cluster also has keys of the v2 API.
+    SavedWithoutV2Keys,
     /// A check refused the plan. Nothing was changed.
     Refused,
     /// A step or one of its conditions failed. `steps` has the result of each step.

@@ -138,6 +138,7 @@ impl<'a> ClusterOptions<'a> {
         // The screen says where a snapshot goes.
         state.session.snapshot_path = std::path::absolute(&snapshots).unwrap_or(snapshots);
         state.session.max_snapshot_age = settings.max_snapshot_age().filter(|_| self.lab_directory.is_none());
+        state.session.skips_v2_keys = settings.skip_v2_keys.value;
         state.session.proof_key = format!("{}proof", settings.test_key_prefix.value);
         state.display.mouse = display.mouse;
         state.display.notifies = settings.notifications.value;
@@ -393,7 +394,7 @@ impl<'a> ClusterSource<'a> {
             self.operations.read_if_changed(id);
             // A blocked plan has told the user to mount the disk.
             let awaits_mount =
-                matches!(state.newest().snapshots.free_space, Some(Err(DirectoryError::NotMounted(_))));
+                matches!(state.newest().snapshots.free_space, Some(Err(DirectoryError::NotMounted { .. })));
             if state.screen == Screen::Snapshots
                 || awaits_mount
                 || self.directory_listed_at.elapsed() >= DIRECTORY_INTERVAL

@@ -117,6 +117,7 @@ pub struct SessionInfo {
     pub fleet_access: FleetAccess,
     pub snapshot_path: PathBuf,
     pub max_snapshot_age: Option<Duration>,
+    pub skips_v2_keys: bool,
     /// Operations write this key to prove that writes work.
     pub proof_key: String,
     /// Notes about settings and files, shown after the findings of every view.

@@ -10,7 +10,7 @@ use tokio::task::{Id, JoinSet};
 use crate::dashboard::state::Message;
 use crate::dashboard::state::message::SnapshotTask;
 use crate::ops::SnapshotLister;
-use crate::ops::operations::snapshot::save::snapshot_space;
+use crate::ops::operations::snapshot::space::snapshot_space;
 use crate::os::mounts;
 use crate::recording::RecordingEntry;
 use crate::snapshot::{

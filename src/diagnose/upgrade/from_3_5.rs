@@ -14,7 +14,7 @@ use crate::advice::next_step::NextStep;
 use crate::model::cluster::upgrade::release_of;
 use crate::model::membership::MemberRecord;
 use crate::model::version::{MinorVersion, Release, V3_6};
-use crate::model::{ClusterView, MemberView, Severity};
+use crate::model::{ClusterView, MemberView, Severity, V2Store};
 
 /// The release that etcd's upgrade guide asks for.
 pub(super) const MIN_3_5: Release = Release(3, 5, 32);
@@ -40,16 +40,6 @@ pub struct MemberLists {
     pub current: Vec<MemberRecord>,
     /// List from a snapshot, or from `MemberList` of an upgraded member.
     pub stored: Vec<MemberRecord>,
-}
-
-/// What the v2 API of a member shows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum V2Store {
-    /// The store can still have data.
-    ApiOff,
-    /// The API shows no keys, or refuses to show them.
-    ApiOn,
-    HasKeys,
 }
 
 /// The members that run 3.5 or an unknown version, the leader last. Empty for other upgrades.
@@ -141,9 +131,10 @@ fn urls(m: &MemberRecord) -> String {
 }
 
 pub(super) fn check_v2(stores: &[MemberStores]) -> UpgradeCheck {
+    use V2Store::{AccessDenied, Empty, HasKeys, OnlyDirectories};
     let mut check = UpgradeCheck::new("v2_api", "whether the v2 API is on, and has keys");
     check.not_checked.extend(stores.iter().filter_map(|m| m.v2.clone().err()));
-    if let Some(labels) = labels_with(stores, &[V2Store::HasKeys]) {
+    if let Some(labels) = labels_with(stores, &[HasKeys, OnlyDirectories]) {
         let line = format!("3.6 would refuse to start with the v2 keys on {labels}");
         let next = harmless!("copy the keys that you need to v3, because no snapshot has them").then(
             Change::new("delete each v2 key")
@@ -152,7 +143,7 @@ pub(super) fn check_v2(stores: &[MemberStores]) -> UpgradeCheck {
         );
         check.add("v2_keys", Severity::Critical, line, next);
     }
-    if let Some(labels) = labels_with(stores, &[V2Store::HasKeys, V2Store::ApiOn]) {
+    if let Some(labels) = labels_with(stores, &[HasKeys, OnlyDirectories, Empty, AccessDenied]) {
         let line = format!("the v2 API is on at {labels}; 3.6 does not have it");
         let start =
             "start each member once with --snapshot-count=1, so that 3.6 reads no v2 writes from the WAL";

@@ -3,7 +3,7 @@ use super::*;
 use crate::diagnose::history::ClusterHistory;
 use crate::model::membership::MemberRecord;
 use crate::model::metrics::Histogram;
-use crate::model::{MemberId, MemberState};
+use crate::model::{MemberId, MemberState, V2Store};
 use crate::testing::{cluster_without_findings, findings_after, with_state};
 
 /// The first member is the leader.

@@ -7,10 +7,11 @@ use itertools::Itertools;
 use procfs_core::process::MountInfo;
 
 use crate::host::files::{
-    HostFiles, has_extension, is_absent, read_text, resolve, resolve_unless_hung, responding_entries,
+    HostFiles, has_extension, read_text, resolve, resolve_unless_hung, responding_entries,
 };
 use crate::os::files::directory_of;
-use crate::os::mounts::{MAX_LINKS, is_responding, read_mounts};
+use crate::os::mounts::{self, MAX_LINKS, is_responding, read_mounts};
+use crate::snapshot::FstabEntry;
 
 /// Returns the mount point in `/etc/fstab` or in a mount unit of systemd that contains `path`, if nothing
 /// is mounted there.
@@ -20,33 +21,33 @@ pub(super) fn missing_disk(host: &HostFiles, path: &Path) -> Option<PathBuf> {
     let of_units = units.filter_map(|unit| {
         read_text(unit).lines().find_map(|line| Some(PathBuf::from(line.trim().strip_prefix("Where=")?)))
     });
-    let mut expected = fstab_mount_points(host);
+    let mut expected = fstab_entries(host).into_iter().map(|entry| entry.point).collect_vec();
     expected.extend(of_units);
     find_unmounted(host, expected, path)
 }
 
-/// Returns the mount point in `/etc/fstab` that must be mounted before `directory` is created.
-/// Returns `None` if the directory exists.
-pub(crate) fn missing_mount_of_new_directory(host: &HostFiles, directory: &Path) -> Option<PathBuf> {
+/// Returns the entry of `/etc/fstab` that must be mounted before a file is saved in `directory`.
+/// The directory does not need to exist.
+pub(crate) fn missing_mount(host: &HostFiles, directory: &Path) -> Option<FstabEntry> {
     // This look also starts an automount, so it comes before the mount table is read.
-    if !is_absent(directory) {
-        return None;
-    }
-    find_unmounted(host, fstab_mount_points(host), directory)
+    let _ = mounts::exists(directory);
+    let entries = fstab_entries(host);
+    let point = find_unmounted(host, entries.iter().map(|entry| entry.point.clone()).collect(), directory)?;
+    entries.into_iter().find(|entry| entry.point == point)
 }
 
 /// Entries with `noauto` count: a script mounts such a disk for its backup.
-fn fstab_mount_points(host: &HostFiles) -> Vec<PathBuf> {
-    let mut points = Vec::new();
-    for line in host.read("/etc/fstab").unwrap_or_default().lines() {
+fn fstab_entries(host: &HostFiles) -> Vec<FstabEntry> {
+    let mut entries = Vec::new();
+    for (number, line) in (1..).zip(host.read("/etc/fstab").unwrap_or_default().lines()) {
         let Some((source, point, kind)) = line.split_whitespace().next_tuple() else { continue };
         // A bind mount of a directory on itself only changes its options.
         if source.starts_with('#') || kind == "swap" || Path::new(source) == Path::new(point) {
             continue;
         }
-        points.push(unescaped(point));
+        entries.push(FstabEntry { point: unescaped(point), line: number });
     }
-    points
+    entries
 }
 
 /// An automount that waits for its first use is in the mount table, so it counts as mounted.
@@ -171,14 +172,15 @@ m /linked xfs";
     }
 
     #[test]
-    fn new_directory_needs_the_mount_of_fstab_above_it() {
+    fn directory_needs_the_mount_of_fstab_above_it() {
         let (_root, host) = host();
         for (path, expected) in [
             ("/manual/etcd", Some("/manual")),
             ("/etc/relative/etcd", Some("/manual")),
             ("/mnt/big disk", Some("/mnt/big disk")),
             ("/backup/etcd", Some("/backup")),
-            ("/manual/old", None),
+            ("/manual/old", Some("/manual")),
+            ("/manual", Some("/manual")),
             ("/manual/volume/etcd", None),
             ("/manual/../etcd", None),
             ("/auto/etcd", None),
@@ -187,8 +189,9 @@ m /linked xfs";
             ("/home/sub/etcd", None),
             ("/linked/etcd", None),
         ] {
-            let found = missing_mount_of_new_directory(&host, &host.path(path));
+            let found = missing_mount(&host, &host.path(path)).map(|entry| entry.point);
             assert_eq!(found, expected.map(PathBuf::from), "{path}");
         }
+        assert_eq!(missing_mount(&host, &host.path("/var/lib/etcd")).unwrap().line, 4);
     }
 }

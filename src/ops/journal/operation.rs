@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::model::{AlarmKind, MemberId, Sentence, Severity, sentence};
+use crate::model::{AlarmKind, MemberId, Sentence, Severity, V2Store, sentence};
 use crate::ops::event::{OperationEvent, Progress};
 use crate::ops::operations::member::MemberChange;
 use crate::ops::operations::recovery::cause::HOW_TO_FIND;
@@ -226,6 +226,11 @@ impl Operation {
     /// Returns whether it has saved a snapshot of a member that had no leader.
     pub(crate) fn has_snapshot_without_leader(&self) -> bool {
         self.snapshot_stats().is_some_and(|stats| stats.has_no_leader)
+    }
+
+    /// Returns what the v2 API has shown when this operation saved a snapshot.
+    pub(crate) fn v2_store(&self) -> Option<V2Store> {
+        self.snapshot_stats()?.v2_store
     }
 
     /// Returns the file that was held because the snapshot of this operation has shown a data loss.

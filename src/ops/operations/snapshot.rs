@@ -9,7 +9,9 @@ pub(in crate::ops) mod partial_file;
 pub(in crate::ops) mod plan;
 pub(crate) mod save;
 pub(crate) mod source;
+pub(crate) mod space;
 pub(crate) mod stream;
+pub(crate) mod v2_keys;
 mod writer;
 
 use serde::{Deserialize, Serialize};

@@ -96,6 +96,9 @@ pub struct SnapshotMetadata {
     /// The member had no leader, so the cluster may have had newer writes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_no_leader: bool,
+    /// The cluster had keys of the v2 API. It is also false if that was unknown.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_v2_keys: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback: Option<RollbackPoint>,
 }

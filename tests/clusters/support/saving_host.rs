@@ -21,12 +21,12 @@ pub struct SavingHost {
 impl SavingHost {
     /// The config file has the context `prod`.
     pub async fn new() -> Self {
-        let cluster = TestCluster::start(SandboxOptions {
-            members: 1,
-            extra_args: fast_election_args(),
-            ..SandboxOptions::default()
-        })
-        .await;
+        let options =
+            SandboxOptions { members: 1, extra_args: fast_election_args(), ..SandboxOptions::default() };
+        Self::with_cluster(TestCluster::start(options).await)
+    }
+
+    pub fn with_cluster(cluster: TestCluster) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let config = format!("[contexts.prod]\nendpoints = [\"{}\"]\n", cluster.endpoints_text());
         fs::create_dir_all(directory.path().join("etcdtop")).unwrap();

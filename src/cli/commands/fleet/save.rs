@@ -47,27 +47,20 @@ struct SaveResult {
     snapshot: Option<SnapshotMetadata>,
     error: Option<String>,
     exit: Exit,
+    /// The row of a good snapshot that lacks something, such as `saved, no leader`.
     #[serde(skip)]
-    is_saved_without_leader: bool,
+    partial_result: Option<&'static str>,
 }
 
 impl SaveResult {
     fn failed(context: String, exit: Exit, error: String) -> Self {
         let saved_by = context.clone();
-        Self {
-            context,
-            saved_by,
-            path: None,
-            snapshot: None,
-            error: Some(error),
-            exit,
-            is_saved_without_leader: false,
-        }
+        Self { context, saved_by, path: None, snapshot: None, error: Some(error), exit, partial_result: None }
     }
 
     const fn as_str(&self) -> &'static str {
-        if self.is_saved_without_leader {
-            return "saved, no leader";
+        if let Some(result) = self.partial_result {
+            return result;
         }
         match self.exit {
             Exit::Done => "saved",
@@ -82,7 +75,7 @@ impl SaveResult {
 
     fn row(&self) -> Vec<String> {
         let metadata = self.snapshot.as_ref();
-        let error = if self.is_saved_without_leader { None } else { self.error.clone() };
+        let error = if self.partial_result.is_some() { None } else { self.error.clone() };
         vec![
             self.context.clone(),
             self.as_str().to_owned(),
@@ -159,6 +152,9 @@ fn arguments(global: &GlobalArgs, args: &SaveArgs) -> Vec<OsString> {
     arguments.extend(args.copy_to.as_ref().map(|target| format!("--copy-to={}", target.argument()).into()));
     if args.no_hold {
         arguments.push("--no-hold".into());
+    }
+    if args.skip_v2_keys {
+        arguments.push("--skip-v2-keys".into());
     }
     let RetentionPolicy { last, hourly, daily, weekly } = args.keep;
     for (name, count) in [("last", last), ("hourly", hourly), ("daily", daily), ("weekly", weekly)] {
@@ -337,11 +333,15 @@ async fn wait_for_result(name: String, mut child: Child, running: &SaveProcesses
         _ => Exit::Unknown,
     };
     let stdout = output.and_then(|output| String::from_utf8(output.stdout).ok()).unwrap_or_default();
-    let mut is_saved_without_leader = false;
+    let mut partial_result = None;
     let (reason, path) = match stdout.lines().last().and_then(|line| serde_json::from_str(line).ok()) {
         // After a refusal, the step has a file that was only planned.
         Some(SaveEvent::Ended { result, reason, steps }) => {
-            is_saved_without_leader = result == RunResult::SavedWithoutLeader;
+            partial_result = match result {
+                RunResult::SavedWithoutLeader => Some("saved, no leader"),
+                RunResult::SavedWithoutV2Keys => Some("saved, lacks v2 keys"),
+                _ => None,
+            };
             (reason, steps.into_iter().find_map(|step| step.file).filter(|file| file.is_file()))
         }
         Some(SaveEvent::Error { reason }) => (Some(reason), None),
@@ -353,5 +353,5 @@ async fn wait_for_result(name: String, mut child: Child, running: &SaveProcesses
         Some(reason.unwrap_or_else(|| "it exited without a result".into()))
     };
     let snapshot = path.as_deref().and_then(SnapshotMetadata::read_valid);
-    SaveResult { saved_by: name.clone(), context: name, path, snapshot, error, exit, is_saved_without_leader }
+    SaveResult { saved_by: name.clone(), context: name, path, snapshot, error, exit, partial_result }
 }

@@ -22,7 +22,7 @@ use crate::cli::runtime::{
     wait_for_end,
 };
 use crate::config::{OutputFormat, parse_positive_duration};
-use crate::host::{HostFiles, is_same_file, missing_mount_of_new_directory};
+use crate::host::{HostFiles, is_same_file, missing_mount};
 use crate::model::text::shell_quoted;
 use crate::model::units::short_duration;
 use crate::model::{Part, Sentence, sentence};
@@ -246,8 +246,10 @@ fn default_timeout(file: PathBuf) -> Duration {
 }
 
 fn check_target_directory(directory: &Path, source: &Path) -> Result<()> {
-    if let Some(mount_point) = missing_mount_of_new_directory(&HostFiles::this(), directory) {
-        bail!("{}: mount it", DirectoryError::NotMounted(mount_point));
+    if let Some(entry) = missing_mount(&HostFiles::this(), directory) {
+        let line = entry.line;
+        let reason = DirectoryError::NotMounted { entry, space: None };
+        bail!("{reason}: mount it, or remove line {line} of /etc/fstab if that mount is no longer used");
     }
     ensure!(
         directory.is_dir(),

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use super::rclone::{Remote, without_parameters};
 use crate::model::Bytes;
 use crate::model::text::shell_quoted;
-use crate::ops::operations::snapshot::save::snapshot_space;
+use crate::ops::operations::snapshot::space::space_on_disk;
 use crate::os::{Directory, stored};
 use crate::snapshot::{
     Hold, NewSnapshot, OldFile, Placement, PlacementReport, SavedSnapshot, Snapshot, SnapshotMetadata,
@@ -66,7 +66,7 @@ fn open(download: &File, name: &Path) -> Option<Snapshot> {
 /// Returns a file without a name, on the disk of `original`.
 async fn download(remote: Remote<'_>, name: &Path, original: &Snapshot) -> Result<File> {
     let directory = Directory::from_file(original.path())?;
-    let space = snapshot_space(directory.path())?;
+    let space = space_on_disk(directory.path())?;
     let mut max_size = space.free;
     if !space.can_be_filled {
         max_size = max_size.saturating_sub(spare_space(original.size()));

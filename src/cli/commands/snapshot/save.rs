@@ -22,9 +22,9 @@ use crate::cli::headless::run_plan;
 use crate::cli::output::{print_json, print_warning, warn_if_unwritten, write_stdout};
 use crate::cli::runtime::{DIRECTORY_TIMEOUT, Deadline, deadline_after, run_async};
 use crate::config::{OutputFormat, Settings, snapshot_dir};
-use crate::host::{HostFiles, missing_mount_of_new_directory};
+use crate::host::{HostFiles, missing_mount};
 use crate::model::text::quoted_path;
-use crate::model::{ClusterEvidence, ClusterId, sentence};
+use crate::model::{ClusterEvidence, ClusterId, V2Store, sentence};
 use crate::ops::journal::operation::Operation;
 use crate::ops::operations::snapshot::drill_check::DrillOutcome;
 use crate::ops::plan::conditions::Refusal;
@@ -40,6 +40,7 @@ use crate::snapshot::{
 };
 
 #[derive(Args, Debug)]
+#[allow(clippy::struct_excessive_bools)] // independent flags
 pub struct SaveArgs {
     /// A file, a directory for a generated name, or - for standard output [default: --snapshot-dir]
     #[arg(value_hint = ValueHint::AnyPath)]
@@ -58,6 +59,9 @@ pub struct SaveArgs {
     /// Do not hold the previous snapshot after a data loss, for a cluster that is emptied on purpose
     #[arg(long)]
     pub no_hold: bool,
+    /// Exit with 0 although the cluster has keys of the v2 API, which no snapshot has
+    #[arg(long)]
+    pub skip_v2_keys: bool,
     /// Has no effect: a snapshot needs no confirmation
     #[arg(short, long, hide = true)]
     yes: bool,
@@ -154,6 +158,12 @@ pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &SaveArgs) -> 
     }
     if run.operation.as_ref().is_some_and(Operation::has_snapshot_without_leader) && run.exit == Exit::Done {
         run.set_result(Exit::Failed, RunResult::SavedWithoutLeader, describe_missing_leader(settings));
+    }
+    let v2_store = run.operation.as_ref().and_then(Operation::v2_store);
+    if let Some(problem) = check_v2_keys(settings, args, v2_store)
+        && run.exit == Exit::Done
+    {
+        run.set_result(Exit::Failed, RunResult::SavedWithoutV2Keys, problem);
     }
     // One document with the final state, after pruning and the drill.
     match (format, file.as_deref().map(SnapshotMetadata::read_valid)) {
@@ -261,6 +271,31 @@ pub(super) fn describe_missing_leader(settings: &Settings) -> Refusal {
     )
 }
 
+/// Returns the result of a save that lacks v2 keys, unless they are skipped on purpose.
+/// Only warns if it is unknown whether there are any.
+pub(super) fn check_v2_keys(settings: &Settings, args: &SaveArgs, store: Option<V2Store>) -> Option<Refusal> {
+    const SKIP: &str = "add --skip-v2-keys, or set skip_v2_keys = true";
+    if args.skip_v2_keys || settings.skip_v2_keys.value {
+        return None;
+    }
+    if store == Some(V2Store::AccessDenied) {
+        warning!(
+            "the v2 API needs a login, so the cluster may have v2 keys. No snapshot has them: save them in \
+             another way. Then {SKIP}"
+        );
+    }
+    if store != Some(V2Store::HasKeys) {
+        return None;
+    }
+    let export = Change::new("export them with GET /v2/keys?recursive=true, or move them to v3");
+    let skip = Change::new(SKIP).only_if("if the next saves may lack them");
+    Some(Refusal::new(
+        "the cluster has keys of the v2 API, and no snapshot has them. Keep this one: it has all v3 keys. It is \
+         not a full backup, so the exit code is 1",
+        export.only_if("if you need the v2 keys").then(skip),
+    ))
+}
+
 /// Prints nothing if the save has printed the data loss already.
 fn warn_of_loss_in_copy(run: &CommandRun, loss: Option<UnheldLoss>) {
     let Some(stats) = run.operation.as_ref().and_then(Operation::snapshot_stats) else { return };
@@ -344,7 +379,7 @@ fn with_holds(newest: &SavedSnapshot, saved: &[SavedSnapshot]) -> NewestSnapshot
 pub fn is_missing(directory: &Path) -> bool {
     let directory = directory.to_owned();
     let is_missing = call_with_timeout(DIRECTORY_TIMEOUT, move || {
-        !directory.exists() && missing_mount_of_new_directory(&HostFiles::this(), &directory).is_none()
+        !directory.exists() && missing_mount(&HostFiles::this(), &directory).is_none()
     });
     is_missing == Some(true)
 }

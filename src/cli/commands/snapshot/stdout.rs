@@ -9,7 +9,7 @@ use color_eyre::Result;
 use color_eyre::eyre::{OptionExt, WrapErr, eyre};
 use rustix::fs::{FileType, fstat};
 
-use super::save::{SaveArgs, VerifyChoice, describe_missing_leader};
+use super::save::{SaveArgs, VerifyChoice, check_v2_keys, describe_missing_leader};
 use super::waiting::{AfterWait, wait_for_first_member};
 use crate::cli::connect::{PolledCluster, access, describe_change, read_journal, warn};
 use crate::cli::exit::Exit;
@@ -30,6 +30,7 @@ use crate::keys::KeyReader;
 use crate::model::sentence;
 use crate::ops::operations::snapshot::source::has_no_leader;
 use crate::ops::operations::snapshot::stream::write_to_output;
+use crate::ops::operations::snapshot::v2_keys::find_v2_keys;
 use crate::ops::plan::conditions::Refusal;
 use crate::ops::plan::planner::{PlanError, PlanInput, plan};
 use crate::ops::plan::{PlanRequest, VerifyLevel};
@@ -125,7 +126,7 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
         note!("--dry-run: a snapshot of {} would go to standard output", source.label());
         return Ok(Exit::Done);
     }
-    let member = KeyReader { poll: poller.handle(), dialer }.connect_to(source).await?;
+    let member = KeyReader { poll: poller.handle(), dialer: dialer.clone() }.connect_to(source).await?;
     make_stdout_private();
     let output = File::from(std::io::stdout().as_fd().try_clone_to_owned()?);
     let written = tokio::select! {
@@ -141,6 +142,18 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     if let Some(token) = describe_needed_token(&HostFiles::this(), view.installation().kind) {
         note!("{token}");
     }
+    let mut problems = Vec::new();
+    problems.extend(check_v2_keys(settings, args, find_v2_keys(&dialer, &view).await));
+    if has_no_leader(&view, source) {
+        problems.push(describe_missing_leader(settings));
+    }
+    let mut text = TextReport::default();
+    for problem in &problems {
+        add_message(&mut text, Tone::Warning, "saved", problem);
+    }
+    if !problems.is_empty() {
+        text.print_on_stderr();
+    }
     if let Some(change) = describe_change(&view)
         && !args.no_hold
     {
@@ -148,11 +161,5 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
         write_refusal("error", &Refusal { reason, ..change });
         return Ok(Exit::Failed);
     }
-    if has_no_leader(&view, source) {
-        let mut text = TextReport::default();
-        add_message(&mut text, Tone::Warning, "saved", &describe_missing_leader(settings));
-        text.print_on_stderr();
-        return Ok(Exit::Failed);
-    }
-    Ok(Exit::Done)
+    Ok(if problems.is_empty() { Exit::Done } else { Exit::Failed })
 }

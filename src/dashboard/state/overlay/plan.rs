@@ -34,6 +34,7 @@ use crate::ops::plan::{
 use crate::ops::table::StepKind;
 use crate::ops::table::properties::SnapshotFirst;
 use crate::poll::PlanProbes;
+use crate::snapshot::DirectoryError;
 
 /// The fields, in their order on screen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -381,7 +382,11 @@ impl PlanDialog {
 
     /// A snapshot directory with much more space than the disk of a member is on another disk.
     fn can_snapshot_fill_member_disk(&self) -> bool {
-        let Some(Ok(space)) = self.evidence.snapshot_space else { return false };
+        let Some(Ok(space) | Err(DirectoryError::NotMounted { space: Some(space), .. })) =
+            self.evidence.snapshot_space
+        else {
+            return false;
+        };
         let endangered = self.defragmented_members().filter(|m| self.evidence.view.can_snapshot_fill_disk(m));
         endangered.filter_map(|m| self.evidence.view.data_disk(m)).any(|disk| space.free.0 / 2 <= disk.free.0)
     }

@@ -8,6 +8,7 @@ use tokio::fs::File;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::save::open;
+use super::space::snapshot_space;
 use super::writer::{DiskLimits, SnapshotWriter};
 use crate::model::Bytes;
 use crate::os::activity::Activity;
@@ -50,7 +51,7 @@ pub async fn copy_snapshot(new: &NewSnapshot<'_>) -> io::Result<PlacementReport>
     }
     let mut source = File::from(files::open(original)?);
     let size = Bytes(source.metadata().await?.len());
-    let (part, file) = open(copy, Some(size)).map_err(io::Error::other)?;
+    let (part, file) = open(copy, Some(size), snapshot_space).map_err(io::Error::other)?;
     let limits = DiskLimits::new(&file, Some(size));
     let mut writer = SnapshotWriter::start(file, part.path.clone(), limits, None);
     let mut chunk = vec![0; CHUNK_SIZE];

@@ -7,10 +7,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::source::{choose_source, has_different_data, has_no_leader};
+use super::space::{advise_on_missing_mount, is_needed_for_repair};
 use super::{TIME_IN_NAME, VerifyLevel};
 use crate::advice::change::{Change, harmless};
 use crate::diagnose::MAX_SNAPSHOT_AGE;
-use crate::model::text::{quoted_path, shell_quoted};
+use crate::model::text::shell_quoted;
 use crate::model::units::{age, thousands, time_between};
 use crate::model::{ClusterEvidence, MemberId, MemberView, sentence};
 use crate::ops::journal::history::PastOperation;
@@ -123,23 +124,37 @@ impl<'a> PlanBuilder<'a> {
             SnapshotFirst::Offered => "set --snapshot-dir, or run without a snapshot",
             SnapshotFirst::ByDefault => "set --snapshot-dir, or run without a snapshot (--no-snapshot)",
         };
-        match (&self.input.snapshot_space, source.db_size()) {
-            (Some(Err(reason @ DirectoryError::NotMounted(mount_point))), _) => {
-                let path = quoted_path(mount_point);
-                // Unlike systemd, `mount` does not create the mount point.
-                let mount = Change::new("mount it").by_shell(format!("mkdir -p {path} && mount {path}"));
-                let otherwise = Change::new(other).only_if("if that fails");
-                self.block(reason.to_string(), mount.measured().then(otherwise));
+        let before = self.plan.request.properties().rollback_of;
+        let is_for_repair = is_needed_for_repair(&self.input.view, source, before);
+        let space = match &self.input.snapshot_space {
+            None => return,
+            Some(Ok(space)) => space,
+            Some(Err(reason @ DirectoryError::NotMounted { space: Some(space), .. })) if is_for_repair => {
+                self.warn(format!(
+                    "{reason}: the snapshot goes to the disk below it. Move the file before the next mount \
+                     hides it"
+                ));
+                space
             }
-            (Some(Err(reason)), _) => self.block(reason.to_string(), Change::new(other).measured()),
-            (Some(Ok(space)), Some(size)) => match space.check(directory, size, "the snapshot") {
-                Ok(()) => self.pass(format!("{} free in {}", space.free, directory.display())),
-                Err(reason) => self.block(
+            Some(Err(reason @ DirectoryError::NotMounted { entry, .. })) => {
+                let otherwise = Change::new(other).only_if("if you cannot mount it now");
+                self.block(reason.to_string(), advise_on_missing_mount(entry).then(otherwise));
+                return;
+            }
+            Some(Err(reason)) => {
+                self.block(reason.to_string(), Change::new(other).measured());
+                return;
+            }
+        };
+        let Some(size) = source.db_size() else { return };
+        match space.check(directory, size, "the snapshot") {
+            Ok(()) => self.pass(format!("{} free in {}", space.free, directory.display())),
+            Err(reason) => {
+                self.block(
                     reason.to_string(),
                     Change::new(format!("free space there, or {other}")).measured(),
-                ),
-            },
-            _ => {}
+                );
+            }
         }
     }
 

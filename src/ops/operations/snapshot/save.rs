@@ -7,20 +7,24 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{fs, io};
 
+use tokio::task::JoinHandle;
+
 use super::TIME_IN_NAME;
 use super::drill_check::{self, DrillOutcome};
 use super::list::name_in_metadata;
 use super::partial_file::{PartFile, SaveHandle};
 use super::source::has_no_leader;
+use super::space::{is_needed_for_repair, snapshot_space, space_on_disk};
 use super::stream::copy;
+use super::v2_keys::find_v2_keys;
 use super::writer::{DiskLimits, SnapshotWriter, WrittenSnapshot, disk_error, internal_error};
 use crate::etcd::EtcdError;
-use crate::host::{
-    HostFiles, describe_needed_token, may_share_disk_with_etcd, missing_mount_of_new_directory,
-};
+use crate::host::{HostFiles, describe_needed_token};
 use crate::model::keys::revisions::format_revision;
 use crate::model::units::quantity;
-use crate::model::{Bytes, ClusterEvidence, MemberId, MemberView, Revision, Sentence, UntrustedText};
+use crate::model::{
+    Bytes, ClusterEvidence, MemberId, MemberView, Revision, Sentence, UntrustedText, V2Store,
+};
 use crate::ops::call::CallContext;
 use crate::ops::event::Progress;
 use crate::ops::journal::history::OperationHistory;
@@ -32,11 +36,14 @@ use crate::poll::PollHandle;
 use crate::snapshot::{
     DRILL_FAILED_SUFFIX, DirectoryError, DirectorySpace, HoldPolicy, LeafScanner, LeafSummaries,
     MIN_PARTIAL_FILE_AGE, MetadataMember, NewSnapshot, RiskyOperation, RollbackPoint, Snapshot,
-    SnapshotError, SnapshotMetadata, SnapshotOrigin, Verification, check_directory, cluster_in_name,
-    newest_revision, remove_partial_file, rename_part, verify_fast, verify_streamed,
+    SnapshotError, SnapshotMetadata, SnapshotOrigin, Verification, cluster_in_name, newest_revision,
+    remove_partial_file, rename_part, verify_fast, verify_streamed,
 };
 
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Checks a directory, and returns its free space.
+type FindSpace = fn(&Path) -> Result<DirectorySpace, DirectoryError>;
 
 pub(in crate::ops) struct SaveOptions {
     pub file: PathBuf,
@@ -60,7 +67,9 @@ pub(in crate::ops) async fn send(
     let db_size = view.member(member).and_then(MemberView::db_size);
     progress.send_replace(Progress::Bytes { done: Bytes(0), of: db_size, per_second: None });
 
-    let writer = start_writer(handle, &options, db_size).await?;
+    let is_for_repair = view.member(member).is_some_and(|m| is_needed_for_repair(&view, m, options.before));
+    let find_space: FindSpace = if is_for_repair { space_on_disk } else { snapshot_space };
+    let writer = start_writer(handle, &options, db_size, find_space).await?;
     let written = copy(connection, writer, progress).await;
     if written.is_err() {
         handle.remove_part().await;
@@ -72,13 +81,17 @@ pub(in crate::ops) async fn send(
 
     progress.send_replace(Progress::Verifying);
     let metadata = unverified_metadata(&view, member, &written, options.before);
+    // After the stream: a connection that fails can end the port-forward of kubectl.
+    let dialer = call.dialer.clone();
+    let v2_search = tokio::spawn(async move { find_v2_keys(&dialer, &view).await });
     let WrittenSnapshot { file: locked_file, summaries, .. } = written;
     let is_cancelled = Arc::clone(&handle.is_cancelled);
     let poll = call.poll.clone();
     // A cancellation waits for this lock, and then learns whether the save was completed.
     let mut output_slot = Arc::clone(&handle.output).lock_owned().await;
     run_blocking(move || {
-        let output = finalize(&part, &poll, &options, metadata, summaries.as_ref(), &is_cancelled)?;
+        let output =
+            finalize(&part, &poll, &options, metadata, summaries.as_ref(), v2_search, &is_cancelled)?;
         // The file must stay locked until it has its final name.
         drop(locked_file);
         *output_slot = Some(output.clone());
@@ -92,6 +105,7 @@ async fn start_writer(
     handle: &SaveHandle,
     options: &SaveOptions,
     db_size: Option<Bytes>,
+    find_space: FindSpace,
 ) -> Result<SnapshotWriter, EtcdError> {
     let file = options.file.clone();
     let numbered = options.numbered;
@@ -99,7 +113,8 @@ async fn start_writer(
     let mut part_slot = Arc::clone(&handle.part).lock_owned().await;
     // On a thread of its own: while the disk hangs, the members are still polled.
     run_blocking(move || {
-        let (part, opened) = if numbered { open_free(&file, db_size)? } else { open(&file, db_size)? };
+        let (part, opened) =
+            if numbered { open_free(&file, db_size, find_space)? } else { open(&file, db_size, find_space)? };
         let part_path = part.path.clone();
         let scanner = if verify == VerifyLevel::Fast { None } else { LeafScanner::new(&part.directory) };
         *part_slot = Some(part);
@@ -144,6 +159,7 @@ fn unverified_metadata(
         last_drill_at: None,
         is_after_change: view.alarming_change().is_some(),
         has_no_leader: view.member(member).is_some_and(|m| has_no_leader(view, m)),
+        lacks_v2_keys: false,
         rollback: before.map(RollbackPoint::new),
     }
 }
@@ -181,24 +197,15 @@ fn first_free(file: PathBuf, is_free: impl Fn(&PathBuf) -> bool) -> PathBuf {
     std::iter::once(file.clone()).chain(others).find(is_free).unwrap_or(file)
 }
 
-/// Like [`check_directory`], but a new directory needs its mount, and a disk that etcd does not use needs no
-/// spare space.
-pub fn snapshot_space(directory: &Path) -> Result<DirectorySpace, DirectoryError> {
-    let host = HostFiles::this();
-    if let Some(mount_point) = missing_mount_of_new_directory(&host, directory) {
-        return Err(DirectoryError::NotMounted(mount_point));
-    }
-    Ok(DirectorySpace {
-        can_be_filled: !may_share_disk_with_etcd(&host, directory),
-        ..check_directory(directory)?
-    })
-}
-
 /// Like [`open`], with the first free name. The jobs of several hosts start in the same second.
-fn open_free(file: &Path, size: Option<Bytes>) -> Result<(PartFile, fs::File), EtcdError> {
+fn open_free(
+    file: &Path,
+    size: Option<Bytes>,
+    find_space: FindSpace,
+) -> Result<(PartFile, fs::File), EtcdError> {
     loop {
         let free = first_free(file.to_owned(), |file| !part_of(file).exists());
-        let opened = open(&free, size);
+        let opened = open(&free, size, find_space);
         if opened.is_ok() || !part_of(&free).exists() {
             return opened;
         }
@@ -206,9 +213,13 @@ fn open_free(file: &Path, size: Option<Bytes>) -> Result<(PartFile, fs::File), E
 }
 
 /// Checks the directory and creates the partial file.
-pub(super) fn open(file: &Path, size: Option<Bytes>) -> Result<(PartFile, fs::File), EtcdError> {
+pub(super) fn open(
+    file: &Path,
+    size: Option<Bytes>,
+    find_space: FindSpace,
+) -> Result<(PartFile, fs::File), EtcdError> {
     let directory = directory_of(file);
-    snapshot_space(directory)
+    find_space(directory)
         .and_then(|space| space.check(directory, size.unwrap_or_default(), "the snapshot"))
         .map_err(|e| EtcdError::LocalFile { reason: e.to_string() })?;
     files::create_directory(directory, PathRule::Named)
@@ -256,10 +267,13 @@ fn finalize(
     options: &SaveOptions,
     mut metadata: SnapshotMetadata,
     summaries: Option<&LeafSummaries>,
+    v2_search: JoinHandle<Option<V2Store>>,
     is_cancelled: &Arc<AtomicBool>,
 ) -> Result<StepStats, EtcdError> {
     let snapshot = read_part(part, is_cancelled)?;
     verify_contents(&snapshot, options.verify, summaries, &mut metadata)?;
+    let v2_store = tokio::runtime::Handle::current().block_on(v2_search).unwrap_or_default();
+    metadata.lacks_v2_keys = v2_store == Some(V2Store::HasKeys);
     if is_cancelled.load(Ordering::Relaxed) {
         return Err(EtcdError::Cancelled { reason: "cancelled".into() });
     }
@@ -313,6 +327,7 @@ fn finalize(
         unheld_loss: report.unheld_loss.map(Box::new),
         is_first_snapshot: report.is_first,
         has_no_leader: metadata.has_no_leader,
+        v2_store,
         drill: drill.map(Box::new),
         ..StepStats::default()
     })
@@ -363,8 +378,9 @@ fn summary(file: &Path, metadata: &SnapshotMetadata) -> String {
     let verified = if metadata.verified == Verification::Fast { "checksum" } else { "every byte" };
     let kept = metadata.rollback.map(|point| format!("; retention keeps it until {}", point.end()));
     let kept = kept.unwrap_or_default();
+    let lacks = if metadata.lacks_v2_keys { ", without the v2 keys" } else { "" };
     format!(
-        "{} in {}, revision {}{keys}, etcd hash {}, {verified} verified{kept}",
+        "{} in {}, revision {}{keys}{lacks}, etcd hash {}, {verified} verified{kept}",
         metadata.size,
         file.display(),
         format_revision(metadata.revision),
@@ -424,7 +440,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("prod.db");
         let _parts = std::thread::scope(|scope| {
-            let saves = [(); 8].map(|()| scope.spawn(|| open_free(&file, None).unwrap()));
+            let saves = [(); 8].map(|()| scope.spawn(|| open_free(&file, None, snapshot_space).unwrap()));
             saves.map(|save| save.join().unwrap())
         });
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 8);

@@ -18,6 +18,7 @@ fn snapshot(hours_ago: u64, cluster: u64, is_verified: bool) -> SavedSnapshot {
         last_drill_at: None,
         is_after_change: false,
         has_no_leader: false,
+        lacks_v2_keys: false,
         rollback: None,
         keys_without_lease: None,
         loss_count: 0,

@@ -4,13 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use color_eyre::eyre::bail;
-use http::StatusCode;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
-use crate::diagnose::upgrade::{MemberLists, MemberStores, UpgradeEvidence, V2Store, members_to_read};
-use crate::etcd::http::HttpConnection;
+use crate::diagnose::upgrade::{MemberLists, MemberStores, UpgradeEvidence, members_to_read};
+use crate::etcd::v2::read_v2_store;
 use crate::etcd::{Dialer, EtcdError};
 use crate::host::inspect_for_upgrade;
 use crate::keys::{KeyReader, KeysError, MemberReader, TempDirectories, read_temporary_snapshot};
@@ -20,7 +18,7 @@ use crate::model::membership::MemberRecord;
 use crate::model::text::printable;
 use crate::model::version::flags::LocalMember;
 use crate::model::version::{MinorVersion, Release, V3_5};
-use crate::model::{Bytes, ClusterView, Endpoint, ListedMember, MemberId, MemberView};
+use crate::model::{Bytes, ClusterView, ListedMember, MemberId, MemberView, V2Store};
 use crate::os::activity::{Activity, unless_stalled};
 use crate::snapshot::stored_members;
 
@@ -151,25 +149,9 @@ async fn current_list(member: &MemberReader, view: &ClusterView) -> Result<Vec<M
 async fn read_v2(dialer: &Dialer, m: &MemberView) -> Result<V2Store, String> {
     match &m.endpoint {
         Some(endpoint) if m.state.is_responding() => {
-            let store = get_v2_keys(dialer, endpoint).await;
+            let store = read_v2_store(dialer, endpoint).await;
             store.map_err(|e| format!("GET /v2/keys on {}: {}", m.label(), printable(&e.to_string())))
         }
         _ => Err(m.describe_state().to_string()),
-    }
-}
-
-/// The read must not use `quorum=true`: etcd would write a v2 request into the WAL, and 3.6 stops at such an
-/// entry.
-async fn get_v2_keys(dialer: &Dialer, endpoint: &Endpoint) -> color_eyre::Result<V2Store> {
-    let limit = dialer.options().command_timeout;
-    let reply = HttpConnection::default().get(dialer, endpoint, "/v2/keys", limit).await?;
-    match reply.status {
-        StatusCode::NOT_FOUND => Ok(V2Store::ApiOff),
-        StatusCode::UNAUTHORIZED => Ok(V2Store::ApiOn),
-        StatusCode::OK => {
-            let root: serde_json::Value = serde_json::from_slice(&reply.body)?;
-            Ok(if root.pointer("/node/nodes/0").is_some() { V2Store::HasKeys } else { V2Store::ApiOn })
-        }
-        status => bail!("{status}"),
     }
 }

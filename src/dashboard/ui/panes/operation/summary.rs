@@ -21,7 +21,7 @@ use crate::dashboard::ui::text::names::render_stored;
 use crate::model::cluster::defragmentation::Defragmentation;
 use crate::model::text::printable;
 use crate::model::units::{age, latency, short_duration};
-use crate::model::{Part, Sentence, Severity, sentence};
+use crate::model::{Part, Sentence, Severity, V2Store, sentence};
 use crate::ops::Progress;
 use crate::ops::journal::OperationOutcome;
 use crate::ops::journal::operation::{Operation, StepState};
@@ -146,7 +146,7 @@ pub fn split_result(state: &State, operation: &Operation) -> (StyledLine, Option
 fn outcome_and_details(state: &State, operation: &Operation) -> Option<[StyledLine; 2]> {
     let (end, _) = operation.end.as_ref()?;
     let style = match end.severity() {
-        Severity::Note if operation.held_snapshot().is_none() => OK,
+        Severity::Note if operation.held_snapshot().is_none() && v2_warning(state, operation).is_none() => OK,
         Severity::Note | Severity::Warning => WARNING,
         Severity::Critical => CRITICAL,
     };
@@ -254,6 +254,7 @@ fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<S
         parts.push(sentence!("but {}", held.loss.to_string()));
         parts.push(sentence!("the previous snapshot is held: {}", name_of(&held.file)));
     }
+    parts.extend(v2_warning(state, operation).map(Sentence::from));
     if let Some(error) = &operation.journal_error {
         parts.push(sentence!("warning: {}", &*printable(error)));
     }
@@ -279,6 +280,18 @@ fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<S
     }
     parts.extend(longest_stall(state, &progress));
     parts
+}
+
+/// The other plans change no v2 key, so their snapshot needs none.
+fn v2_warning(state: &State, operation: &Operation) -> Option<&'static str> {
+    if state.session.skips_v2_keys || !matches!(operation.plan.request, PlanRequest::Snapshot { .. }) {
+        return None;
+    }
+    match operation.v2_store()? {
+        V2Store::HasKeys => Some("but it lacks the v2 keys"),
+        V2Store::AccessDenied => Some("but it may lack v2 keys"),
+        V2Store::ApiOff | V2Store::Empty | V2Store::OnlyDirectories => None,
+    }
 }
 
 fn how_to_free_space(state: &State) -> Sentence {
