@@ -74,7 +74,8 @@ async fn each_way_to_save_reports_v2_keys_unless_they_are_skipped() {
     assert_eq!(["etcdtop_run_success", "etcdtop_snapshot_revision"].map(value), [Some("0"), Some("2")]);
 
     // A snapshot inside another plan.
-    host.expect("etcdtop --context=prod delete key --yes --snapshot-dir=$PWD/copies", 0, "");
+    host.cluster.etcdctl(&["put", "other", "value"]);
+    host.expect("etcdtop --context=prod delete other --yes --snapshot-dir=$PWD/copies", 0, "");
     assert_eq!(host.names("copies").len(), 2);
 
     let config = host.directory.path().join("etcdtop/config.toml");

@@ -34,6 +34,7 @@ const MODULES: &[(&str, &str)] = &[
         "advice config dashboard::state diagnose glossary lab::view model ops poll recording snapshot",
     ),
     ("dashboard::terminal", "dashboard::state model"),
+    ("stored_samples", "config host lab model ops os poll recording snapshot"),
     (
         "dashboard",
         "advice config dashboard::state dashboard::terminal dashboard::ui diagnose etcd keys kubernetes \
