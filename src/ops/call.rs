@@ -118,8 +118,11 @@ impl PendingCall {
         if self.needs_leader && view.leader.is_none() {
             return false;
         }
-        // A removed member carries nothing out any more.
-        self.members.iter().filter_map(|id| view.member(*id)).all(|m| m.state.is_responding())
+        // A removed member carries nothing out any more. A hidden one runs, but never responds to this host.
+        self.members
+            .iter()
+            .filter_map(|id| view.member(*id))
+            .all(|m| m.state.is_responding() || m.is_hidden())
     }
 
     /// Returns whether it cannot be carried out any more. The time between two attempts of TCP grows with the

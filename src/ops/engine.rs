@@ -31,7 +31,7 @@ use super::plan::{DefragOptions, PlanRequest, StepAction};
 use super::table::properties::SafePoint;
 use crate::etcd::EtcdError;
 use crate::model::cluster::stall_forecast::StallForecast;
-use crate::model::{ClusterEvidence, ClusterView, MemberId, Sentence, sentence};
+use crate::model::{ClusterView, MemberId, Sentence, sentence};
 
 pub use self::state::Engine;
 
@@ -77,6 +77,9 @@ impl<C: ClusterApi> Engine<'_, C> {
                 Sentence::join(&self.plan.missing, "; ")
             )));
         }
+        if let Some(reason) = self.late_move_failure.take() {
+            rolling.finish(OperationOutcome::Failed(reason));
+        }
         rolling.worst.unwrap_or(OperationOutcome::Done)
     }
 
@@ -110,8 +113,6 @@ impl<C: ClusterApi> Engine<'_, C> {
             Err(WaitError::Stopped(reason)) => return Some(self.stopped(reason, "before")),
             Err(WaitError::Ended(end)) => return Some(end),
         };
-        // The defragmentation goes on without a move that the user has not asked for.
-        let is_optional = self.is_move_before_defrag() && self.plan.request.leader_move().is_none();
         let missed = match end {
             StepOutcome::Done => {
                 rolling.has_started |= self.step().action.is_rolling();
@@ -124,7 +125,8 @@ impl<C: ClusterApi> Engine<'_, C> {
             StepOutcome::Unknown(reason) => {
                 return Some(OperationOutcome::Unknown(sentence!("{}: {}", title, reason)));
             }
-            StepOutcome::Skipped(_) | StepOutcome::Failed(_) if is_optional => return None,
+            // The next step decides whether the move is tried again, and whether the leader may stall.
+            StepOutcome::Skipped(_) | StepOutcome::Failed(_) if self.is_move_before_defrag() => return None,
             StepOutcome::Skipped(reason) => OperationOutcome::CheckFailed(sentence!("{}: {}", title, reason)),
             StepOutcome::Failed(reason) => OperationOutcome::Failed(sentence!("{}: {}", title, reason)),
         };
@@ -182,7 +184,7 @@ impl<C: ClusterApi> Engine<'_, C> {
     }
 
     /// Finds out how a call ended, and waits for the condition after it.
-    async fn conclude(&mut self, before: &ClusterEvidence, called: CallResult) -> StepResult {
+    async fn conclude(&mut self, before: &StepInput, called: CallResult) -> StepResult {
         let is_cancelled = matches!(&called.outcome, Err(EtcdError::Cancelled { .. }));
         let sent_at = self.cluster.clock().saturating_sub(called.duration);
         let mut took_ms = Some(u64::try_from(called.duration.as_millis()).unwrap_or(u64::MAX));
@@ -222,6 +224,11 @@ impl<C: ClusterApi> Engine<'_, C> {
         };
         if end == StepOutcome::Done && output.note.is_none() {
             output.note = self.describe_result(before, &after, unavailable);
+        }
+        if let Some(member) = self.step().action.defragmented_member()
+            && let Some(failure) = self.late_move.find_failure(member, unavailable, &after)
+        {
+            self.late_move_failure = Some(failure);
         }
         let member = self.step().action.member();
         let stats = StepStats {
@@ -263,18 +270,13 @@ impl<C: ClusterApi> Engine<'_, C> {
     }
 
     /// Returns what a compaction has freed, or why the leader was moved or not.
-    fn describe_result(
-        &self,
-        before: &ClusterEvidence,
-        after: &ClusterView,
-        stall: Duration,
-    ) -> Option<Sentence> {
+    fn describe_result(&self, before: &StepInput, after: &ClusterView, stall: Duration) -> Option<Sentence> {
         match self.choose_for_leader(before) {
-            Some(LeaderChoice::Stay(reason)) => return Some(sentence!("leader not moved ({reason})")),
+            Some(LeaderChoice::Stay) => return Some("leader not moved (as requested)".into()),
             Some(LeaderChoice::MoveIfLate(leader)) => {
                 return Some(self.late_move.describe(leader, stall, after));
             }
-            Some(LeaderChoice::Move(_)) | None => {}
+            Some(LeaderChoice::Move(_) | LeaderChoice::Skip(_)) | None => {}
         }
         match self.step().action {
             StepAction::MoveLeader { .. } if self.is_move_before_defrag() => {

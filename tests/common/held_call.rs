@@ -1,6 +1,7 @@
 //! Holds a gRPC call in a [`FaultProxy`], so that a test can cause a fault while the client waits for the response.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::watch;
@@ -18,6 +19,7 @@ const HEADERS: u8 = 1;
 pub struct HeldCall {
     method: &'static str,
     has_arrived: watch::Receiver<bool>,
+    is_discarded: Arc<AtomicBool>,
 }
 
 impl HeldCall {
@@ -29,11 +31,18 @@ impl HeldCall {
     /// Like [`Self::new`], for the calls whose request contains `text`.
     pub fn with_text(proxies: &[FaultProxy], method: &'static str, text: &'static str) -> Self {
         let (sender, has_arrived) = watch::channel(false);
-        let rule = HoldRule { method, text, has_arrived: sender };
+        let is_discarded = Arc::default();
+        let rule = HoldRule { method, text, has_arrived: sender, is_discarded: Arc::clone(&is_discarded) };
         for proxy in proxies {
             *proxy.hold_rule.lock().unwrap() = Some(rule.clone());
         }
-        Self { method, has_arrived }
+        Self { method, has_arrived, is_discarded }
+    }
+
+    /// Closes the connections of the held calls, which never reach etcd. The result holds the next calls.
+    pub fn discard(self, proxies: &[FaultProxy]) -> Self {
+        self.is_discarded.store(true, Ordering::SeqCst);
+        Self::new(proxies, self.method)
     }
 
     pub fn has_arrived(&self) -> bool {
@@ -53,6 +62,7 @@ pub(super) struct HoldRule {
     text: &'static str,
     /// Closed when the test drops its [`HeldCall`].
     has_arrived: watch::Sender<bool>,
+    is_discarded: Arc<AtomicBool>,
 }
 
 pub(super) type SharedHoldRule = Arc<Mutex<Option<HoldRule>>>;
@@ -73,15 +83,15 @@ impl CallReader {
         Self { rule, unread: Vec::new(), is_http2: None, decoder, paths: HashMap::new() }
     }
 
-    /// Returns when these bytes may be forwarded.
-    pub(super) async fn wait_for_release(&mut self, bytes: &[u8]) {
+    /// Returns when these bytes may be forwarded. Fails if the test has discarded their call.
+    pub(super) async fn wait_for_release(&mut self, bytes: &[u8]) -> std::io::Result<()> {
         if self.is_http2 == Some(false) {
-            return;
+            return Ok(());
         }
         self.unread.extend_from_slice(bytes);
         if self.is_http2.is_none() {
             if self.unread.len() < PREFACE.len() {
-                return;
+                return Ok(());
             }
             self.is_http2 = Some(self.unread.drain(..PREFACE.len()).as_slice() == PREFACE);
         }
@@ -102,9 +112,13 @@ impl CallReader {
                 if let Some(rule) = rule.filter(is_match) {
                     rule.has_arrived.send_replace(true);
                     rule.has_arrived.closed().await;
+                    if rule.is_discarded.load(Ordering::SeqCst) {
+                        return Err(std::io::ErrorKind::ConnectionAborted.into());
+                    }
                 }
             }
         }
+        Ok(())
     }
 
     /// Removes the next complete frame, and returns its type, stream and payload (RFC 9113, 4.1).

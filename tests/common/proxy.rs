@@ -169,7 +169,7 @@ async fn pump(
             return to.shutdown().await;
         }
         if let Some(calls) = &mut calls {
-            calls.wait_for_release(&bytes[..n]).await;
+            calls.wait_for_release(&bytes[..n]).await?;
         }
         let fault = *faults.borrow();
         if let ProxyFault::Delay(delay) = fault {

@@ -56,11 +56,11 @@ pub trait ClusterApi: Send {
         action: &StepAction,
     ) -> impl Future<Output = Result<Self::Target, EtcdError>> + Send;
     /// Prepares a move from the leader behind `target`, for the time of its defragmentation.
-    /// `follower` is asked whether authentication is on.
+    /// `follower` is asked whether authentication is on. It is `None` if no voter can take over then.
     fn prepare_late_move(
         &mut self,
         target: &Self::Target,
-        follower: MemberId,
+        follower: Option<MemberId>,
     ) -> impl Future<Output = Result<LateMove, LateMoveObstacle>> + Send;
 
     /// Sends an action and waits for the response. `stop` ends an action of many calls between two of them.

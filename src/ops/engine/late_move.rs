@@ -33,6 +33,8 @@ pub struct LateMove {
     poll: PollHandle,
     from: MemberId,
     delay: Duration,
+    /// The move was due, and no voter was ready to take over.
+    pub(super) has_lacked_target: bool,
 }
 
 /// The late move of the current step.
@@ -43,6 +45,8 @@ pub(super) enum LateMoveState {
     Unused,
     Impossible(LateMoveObstacle),
     Ready(Box<LateMove>),
+    /// See [`LateMove::has_lacked_target`].
+    NoTarget,
     Sent {
         after: Duration,
         error: Option<EtcdError>,
@@ -56,13 +60,14 @@ impl LateMove {
         connection: Connection,
         poll: PollHandle,
         from: MemberId,
-        follower: MemberId,
+        follower: Option<MemberId>,
         own_lease: Option<LeaseId>,
     ) -> Result<Self, LateMoveObstacle> {
         let lease = match connection.shortest_lease(own_lease, READ_TIMEOUT).await {
             Ok(shortest) => shortest.ok_or(LateMoveObstacle::NoLease)?,
             Err(_) => ASSUMED_LEASE,
         };
+        let follower = follower.ok_or(LateMoveObstacle::TooFewVoters)?;
         if !has_release_for_late_move(&poll.view(), from) {
             return Err(LateMoveObstacle::OldRelease);
         }
@@ -70,20 +75,23 @@ impl LateMove {
         let endpoint = poll.view().member(follower).and_then(|m| m.endpoint.clone());
         let follower = endpoint.and_then(|endpoint| poll.connection(&endpoint));
         match follower.as_ref().unwrap_or(&connection).may_have_authentication(READ_TIMEOUT).await {
-            Ok(false) => Ok(Self { connection, poll, from, delay: late_move_delay(lease) }),
+            Ok(false) => {
+                Ok(Self { connection, poll, from, delay: late_move_delay(lease), has_lacked_target: false })
+            }
             Ok(true) => Err(LateMoveObstacle::Authentication),
             Err(_) => Err(LateMoveObstacle::NoResponse),
         }
     }
 
     /// Waits until the move is due and safe. Returns its target, and the time of that wait.
-    pub(super) async fn wait(&self, plan: &Plan, avoided: &[MemberId]) -> (MemberId, Duration) {
+    pub(super) async fn wait(&mut self, plan: &Plan, avoided: &[MemberId]) -> (MemberId, Duration) {
         let started_at = Instant::now();
         sleep(self.delay).await;
         loop {
             if let Some(to) = self.find_target(plan, avoided).await {
                 return (to, started_at.elapsed());
             }
+            self.has_lacked_target = true;
             sleep(CHECK_INTERVAL).await;
         }
     }
@@ -138,6 +146,31 @@ impl LateMoveState {
         }
     }
 
+    /// Returns whether the leases were asked for, and a client may have one.
+    pub(super) const fn may_have_lease(&self) -> bool {
+        !matches!(self, Self::Unused | Self::Impossible(LateMoveObstacle::NoLease))
+    }
+
+    /// Returns the problem if the move was due, and `member` is still the leader after its stall.
+    pub(super) fn find_failure(
+        &self,
+        member: MemberId,
+        stall: Duration,
+        view: &ClusterView,
+    ) -> Option<Sentence> {
+        let was_due = matches!(self, Self::NoTarget | Self::Sent { .. });
+        if !was_due || view.leader.is_some_and(|id| id != member) {
+            return None;
+        }
+        Some(sentence!(
+            "{} has stalled for {}, so leases may have expired: {}. Check the clients that hold locks or \
+             other leases",
+            view.named(member),
+            latency(stall),
+            self.describe(member, stall, view)
+        ))
+    }
+
     /// Returns the prepared move only once.
     pub(super) fn take_ready(&mut self) -> Option<Box<LateMove>> {
         match std::mem::take(self) {
@@ -162,10 +195,12 @@ impl LateMoveState {
             }
             (Self::Sent { error: None, .. }, None) => "the move of the leader did not last".into(),
             (_, Some(name)) => sentence!("{} became the leader meanwhile", name),
-            _ if stall <= LONG_STALL => "leader not moved (its stall was short)".into(),
-            (Self::Impossible(obstacle), None) => sentence!("leader not moved ({obstacle})"),
-            (Self::Unused | Self::Ready(_), None) => {
-                "leader not moved (the other voters were not ready)".into()
+            (Self::NoTarget, None) => "leader not moved (the other voters were not ready)".into(),
+            (Self::Impossible(obstacle), None) if stall > LONG_STALL => {
+                sentence!("leader not moved ({obstacle})")
+            }
+            (Self::Impossible(_) | Self::Unused | Self::Ready(_), None) => {
+                "leader not moved (its stall was short)".into()
             }
         }
     }
@@ -182,8 +217,24 @@ mod tests {
         let after = Duration::from_secs(3);
         let sent = LateMoveState::Sent { after, error: Some(EtcdError::Timeout { after }) };
         assert!(sent.describe(member, after, &view).contains(&EtcdError::Timeout { after }.to_string()));
+        assert!(sent.find_failure(member, after, &view).is_some());
         view.leader = view.members[2].id;
+        assert_eq!(sent.find_failure(member, after, &view), None);
         let note = sent.describe(member, after, &view);
         assert!(note.contains("m3") && note.contains("3.0 s"), "{note}");
+    }
+
+    #[test]
+    fn only_a_move_that_was_due_can_fail() {
+        let view = crate::testing::healthy(3);
+        for (state, has_failed) in [
+            (LateMoveState::NoTarget, true),
+            (LateMoveState::Sent { after: LONG_STALL, error: None }, true),
+            (LateMoveState::Unused, false),
+            (LateMoveState::Impossible(LateMoveObstacle::NoLease), false),
+        ] {
+            let failure = state.find_failure(view.leader.unwrap(), LONG_STALL * 2, &view);
+            assert_eq!(failure.is_some(), has_failed, "{state:?}");
+        }
     }
 }

@@ -45,8 +45,8 @@ pub struct LiveCluster {
     lock: Option<ClusterLock>,
     /// The task that watches the members that the plan adds. `None` if the plan changes no member.
     new_members: Option<JoinSet<()>>,
-    /// Only such a plan counts hidden voters.
     defragments: bool,
+    only_moves_leader: bool,
     is_recovery: bool,
     responding_peers: Vec<MemberId>,
     /// The result of [`unneeded_members`] at the start. A member that a step makes slow is still waited for.
@@ -65,6 +65,7 @@ impl LiveCluster {
             save: SaveHandle::default(),
             lock,
             defragments: plan.has_step(StepKind::Defragment),
+            only_moves_leader: matches!(plan.request, PlanRequest::MoveLeader { .. }),
             is_recovery: matches!(plan.request, PlanRequest::RecoverNoSpace { .. }),
             responding_peers: Vec::new(),
         }
@@ -74,7 +75,7 @@ impl LiveCluster {
     /// Under NOSPACE there is none, and the plan has warned of that.
     fn counts_hidden_voters(&self) -> bool {
         let view = self.poll.view();
-        self.defragments
+        (self.defragments || self.only_moves_leader)
             && view.voters().any(MemberView::is_hidden)
             && (view.has_no_space() || self.lock.as_ref().is_some_and(ClusterLock::was_written))
     }
@@ -304,7 +305,7 @@ impl ClusterApi for LiveCluster {
     async fn prepare_late_move(
         &mut self,
         target: &CallTarget,
-        follower: MemberId,
+        follower: Option<MemberId>,
     ) -> Result<LateMove, LateMoveObstacle> {
         let CallTarget::Member(from, connection) = target else { return Err(LateMoveObstacle::NoResponse) };
         let own_lease = match &self.lock {

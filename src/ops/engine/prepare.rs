@@ -9,12 +9,12 @@ use super::schedule::LeaderChoice;
 use super::state::{Engine, MAX_REORDERS, WaitError};
 use crate::etcd::EtcdError;
 use crate::model::units::{age, thousands};
-use crate::model::{ClusterEvidence, ClusterView, Part, Sentence, sentence};
+use crate::model::{ClusterView, Part, Sentence, sentence};
 use crate::ops::dispatch;
 use crate::ops::lock::LockError;
 use crate::ops::lock::announcement::AnnouncedState;
 use crate::ops::operations::defrag::checks::{find_full_disk, snapshot_of};
-use crate::ops::operations::defrag::leader::choose_late_target;
+use crate::ops::operations::defrag::leader::{choose_late_target, refuse_unmoved_leader};
 use crate::ops::operations::delete::plan::has_keys_to_delete;
 use crate::ops::operations::member::MemberChange;
 use crate::ops::operations::member::checks::{check_new_learner, member_at};
@@ -132,14 +132,11 @@ impl<C: ClusterApi> Engine<'_, C> {
         Ok(PreparedStep { target: Ok(target), view: before, until })
     }
 
-    async fn prepare_late_move(&mut self, target: &C::Target, evidence: &ClusterEvidence) -> LateMoveState {
+    async fn prepare_late_move(&mut self, target: &C::Target, evidence: &StepInput) -> LateMoveState {
         let Some(LeaderChoice::MoveIfLate(leader)) = self.choose_for_leader(evidence) else {
             return LateMoveState::Unused;
         };
-        let follower = match choose_late_target(&self.plan, evidence, leader, &self.avoided_leaders()) {
-            Ok(follower) => follower,
-            Err(obstacle) => return LateMoveState::Impossible(obstacle),
-        };
+        let follower = choose_late_target(&self.plan, evidence, leader, &self.avoided_leaders()).ok();
         match self.cluster.prepare_late_move(target, follower).await {
             Ok(late_move) => LateMoveState::Ready(Box::new(late_move)),
             Err(obstacle) => LateMoveState::Impossible(obstacle),
@@ -170,6 +167,11 @@ impl<C: ClusterApi> Engine<'_, C> {
         self.check_liveness_probe(&view)?;
         if self.postpone_leader(&view).is_some() {
             return Err(Obstacle::Temporary);
+        }
+        if let Some(LeaderChoice::Skip(id)) = self.choose_for_leader(&view)
+            && let Some(leader) = view.member(id)
+        {
+            return Err(WaitError::NotMet(refuse_unmoved_leader(&view, leader).line()).into());
         }
         Ok((view, None))
     }

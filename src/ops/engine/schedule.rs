@@ -11,8 +11,8 @@ use crate::model::units::{age, short_duration};
 use crate::model::{Bytes, ClusterEvidence, ClusterView, MemberId, MemberView, Sentence, sentence};
 use crate::ops::lock::announcement::AnnouncedState;
 use crate::ops::operations::defrag::checks::{check_before, snapshot_of};
-use crate::ops::operations::defrag::leader::{can_move_leader, should_move_first};
-use crate::ops::operations::move_leader::move_to_best_voter;
+use crate::ops::operations::defrag::leader::{MAX_EARLY_MOVES, can_move_leader, should_move_first};
+use crate::ops::operations::move_leader::move_to_active_voter;
 use crate::ops::outcome::OperationOutcome;
 use crate::ops::plan::conditions::{Condition, Refusal};
 use crate::ops::plan::step_input::StepInput;
@@ -24,8 +24,10 @@ pub(super) enum LeaderChoice {
     Move(Box<Step>),
     /// This leader stays, unless its stall becomes long.
     MoveIfLate(MemberId),
-    /// With the reason.
-    Stay(&'static str),
+    /// The user has asked for no move.
+    Stay,
+    /// This leader had to be moved first, and that has failed. It is not defragmented.
+    Skip(MemberId),
 }
 
 #[derive(Debug, Default)]
@@ -252,31 +254,39 @@ impl<C: ClusterApi> Engine<'_, C> {
     }
 
     /// Returns `None` unless the current step defragments the leader of several voters.
-    pub(super) fn choose_for_leader(&self, evidence: &ClusterEvidence) -> Option<LeaderChoice> {
+    /// The rules are in [`crate::ops::operations::defrag::leader`].
+    pub(super) fn choose_for_leader(&self, input: &StepInput) -> Option<LeaderChoice> {
         let leader = self.step().action.defragmented_member()?;
-        if evidence.leader != Some(leader) || evidence.voter_count() < 2 {
+        if input.leader != Some(leader) || !can_move_leader(input) {
             return None;
         }
-        let previous = self.steps[..self.current].last().map(|step| &step.action);
-        let has_move_failed =
-            matches!(previous, Some(StepAction::MoveLeader { from, .. }) if *from == leader);
-        let forecast = self.forecast(evidence.member(leader).and_then(MemberView::in_use))?;
         let reason = match self.plan.request.leader_move() {
-            Some(false) => return Some(LeaderChoice::Stay("as requested")),
-            Some(true) => "as requested".into(),
-            None if has_move_failed => return Some(LeaderChoice::MoveIfLate(leader)),
-            None if should_move_first(forecast) => format!("expected stall: {}", forecast.describe_time()),
-            None => match self.late_move.reason_to_move_first() {
-                Some(reason) => reason.into(),
-                None => return Some(LeaderChoice::MoveIfLate(leader)),
-            },
+            Some(false) => return Some(LeaderChoice::Stay),
+            Some(true) => Some("as requested".into()),
+            None => self.reason_to_move_first(leader, input),
         };
-        let step = move_to_best_voter(evidence, leader, &self.plan.different_data, &self.avoided_leaders());
-        let Some(step) = step.filter(|_| can_move_leader(evidence)) else {
-            return Some(LeaderChoice::Stay("too few voters respond to this host"));
-        };
-        let note = Some(format!("leader moved first ({reason})"));
-        Some(LeaderChoice::Move(Box::new(Step { note, ..step })))
+        let Some(reason) = reason else { return Some(LeaderChoice::MoveIfLate(leader)) };
+        if self.tried_targets(leader).len() < MAX_EARLY_MOVES
+            && let Some(step) =
+                move_to_active_voter(input, leader, &self.plan.different_data, &self.avoided_leaders())
+        {
+            let note = Some(format!("leader moved first ({reason})"));
+            return Some(LeaderChoice::Move(Box::new(Step { note, ..step })));
+        }
+        Some(if input.has_no_space() { LeaderChoice::MoveIfLate(leader) } else { LeaderChoice::Skip(leader) })
+    }
+
+    /// The leases are known only after an attempt has prepared the late move. That attempt then asks again.
+    fn reason_to_move_first(&self, leader: MemberId, view: &ClusterView) -> Option<String> {
+        let has_move_failed = !self.tried_targets(leader).is_empty();
+        if has_move_failed {
+            return if self.late_move.may_have_lease() { Some("to protect leases".into()) } else { None };
+        }
+        let forecast = self.forecast(view.member(leader).and_then(MemberView::in_use))?;
+        if should_move_first(forecast) {
+            return Some(format!("expected stall: {}", forecast.describe_time()));
+        }
+        self.late_move.reason_to_move_first().map(String::from)
     }
 
     /// Returns the stall that the current step is expected to cause, if it is a defragmentation.
@@ -288,7 +298,7 @@ impl<C: ClusterApi> Engine<'_, C> {
 
     /// Returns a new order of the remaining steps, if the current one defragments the leader too early:
     /// before a follower, or before the leader was moved.
-    pub(super) fn postpone_leader(&self, evidence: &ClusterEvidence) -> Option<Vec<Step>> {
+    pub(super) fn postpone_leader(&self, evidence: &StepInput) -> Option<Vec<Step>> {
         let choice = self.choose_for_leader(evidence)?;
         let mut steps = self.steps[self.current..].to_vec();
         let last = steps.iter().rposition(|s| s.action.defragmented_member().is_some())?;

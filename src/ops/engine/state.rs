@@ -20,7 +20,7 @@ use crate::ops::outcome::{OperationOutcome, StepOutcome, StepStats, StopReason};
 use crate::ops::plan::conditions::{Condition, MAX_LAG, lag};
 use crate::ops::plan::guard::ConfirmedPlan;
 use crate::ops::plan::step_input::StepInput;
-use crate::ops::plan::{Plan, PlanRequest, Step};
+use crate::ops::plan::{Plan, PlanRequest, Step, StepAction};
 use crate::ops::table::StepKind;
 
 /// A cluster whose leader changes more often before one step is not fit for it.
@@ -49,6 +49,8 @@ pub struct Engine<'a, C> {
     /// What the finished defragmentations of this operation have measured.
     pub(super) stalls: Vec<(MemberId, StallForecast)>,
     pub(super) late_move: LateMoveState,
+    /// The other steps still run after a late move has failed, but the operation fails.
+    pub(super) late_move_failure: Option<Sentence>,
     has_journal_failed: bool,
     waiting_reason: Option<Sentence>,
     /// The defragmentations that have ended, for the cluster lock.
@@ -116,6 +118,7 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
             is_in_use_stale: false,
             stalls: Vec::new(),
             late_move: LateMoveState::Unused,
+            late_move_failure: None,
             has_journal_failed: false,
             waiting_reason: None,
             ended_defragmentations: Vec::new(),
@@ -132,14 +135,27 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
         &self.steps[self.current + 1..]
     }
 
-    /// Returns the members that should not become the leader.
+    /// Returns the targets of the earlier moves from this member. If it is the leader, they have all failed.
+    pub(super) fn tried_targets(&self, leader: MemberId) -> Vec<MemberId> {
+        let moves = self.steps[..self.current].iter().filter_map(|step| match step.action {
+            StepAction::MoveLeader { from, to } if from == leader => Some(to),
+            _ => None,
+        });
+        moves.collect()
+    }
+
+    /// Returns the members that should not become the leader during or before the current step, the worst last.
     pub(super) fn avoided_leaders(&self) -> Vec<MemberId> {
-        // The user may have excluded a member for its full disk. A slow disk is the next worst.
         let slowest = self.stalls.iter().max_by_key(|(_, stall)| stall.time).map(|(member, _)| *member);
-        match &self.plan.request {
-            PlanRequest::Defragment(options) if !options.excluded.is_empty() => options.excluded.clone(),
-            _ => Vec::from_iter(slowest),
+        let mut avoided = Vec::from_iter(slowest);
+        if let Some(leader) = self.step().action.defragmented_member() {
+            avoided.extend(self.tried_targets(leader));
         }
+        // The user may have excluded a member for its full disk.
+        if let PlanRequest::Defragment(options) = &self.plan.request {
+            avoided.extend(&options.excluded);
+        }
+        avoided
     }
 
     /// Replaces the current step and those after it.
@@ -200,10 +216,15 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
             let timeout = self.timeouts.call_timeout;
             let mut call =
                 pin!(self.cluster.execute(target, &self.permit, action, timeout, &self.progress, &self.stop));
-            let Some(late_move) = self.late_move.take_ready() else { return call.await };
+            let Some(mut late_move) = self.late_move.take_ready() else { return call.await };
             let (to, after) = tokio::select! {
                 biased;
-                called = &mut call => return called,
+                called = &mut call => {
+                    if late_move.has_lacked_target {
+                        self.late_move = LateMoveState::NoTarget;
+                    }
+                    return called;
+                }
                 due = Box::pin(late_move.wait(&self.plan, &avoided)) => due,
             };
             let event =

@@ -8,8 +8,9 @@ use tokio::sync::watch;
 use super::*;
 use crate::etcd::{EtcdError, Permit};
 use crate::model::metrics::Histogram;
-use crate::model::{Alarm, AlarmKind, Bytes, MemberState};
+use crate::model::{Alarm, AlarmKind, Bytes, ClusterEvidence, MemberState};
 use crate::ops::event::{EngineTimeouts, Progress, StopMode, StopRequest};
+use crate::ops::operations::defrag::leader::LateMoveObstacle;
 use crate::ops::operations::defrag::rule::DefragRule;
 use crate::ops::plan::conditions::Condition;
 use crate::ops::plan::run_options::{RunOptions, TimeWindow};
@@ -40,14 +41,6 @@ macro_rules! without_lock {
         }
 
         async fn release_lock(&mut self) {}
-
-        async fn prepare_late_move(
-            &mut self,
-            _: &Self::Target,
-            _: crate::model::MemberId,
-        ) -> Result<late_move::LateMove, crate::ops::operations::defrag::leader::LateMoveObstacle> {
-            Err(crate::ops::operations::defrag::leader::LateMoveObstacle::NoLease)
-        }
     };
 }
 
@@ -92,8 +85,12 @@ proptest! {
     fn rolling_defragmentation_is_safe_with_any_faults(
         members in 1_usize..10,
         move_leader: Option<bool>,
-        faults in prop::collection::vec((1_u32..60, fault()), 0..6),
+        mut faults in prop::collection::vec((1_u32..60, fault()), 0..6),
+        has_lease: bool,
     ) {
+        if has_lease {
+            faults.push((1, SimFault::ClientHasLease));
+        }
         let (end, log, events) = defragment_all(members, move_leader, faults);
         prop_assert!(log.violations.is_empty(), "{:?}\n{:?}", log.violations, log.journal);
         prop_assert_eq!(events.last(), Some(&OperationEvent::Ended(end.clone())));

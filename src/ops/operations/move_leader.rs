@@ -1,6 +1,7 @@
 //! Moves the leader to another voter. Rolling operations use the same step.
 //!
 //! A move needs a leader, and a target that is a healthy voter. A lag of the target only gets a warning.
+//! A voter that this host cannot reach (k0s, a firewall) counts as healthy if it has just given a sign of life.
 //! If etcdtop chooses the target, it takes a healthy voter. In this order, it prefers a voter that has the
 //! data of the majority, is not far from a quorum, has caught up, is not to be avoided, and responds fastest.
 //! A change of the members takes only a voter that has caught up.
@@ -8,10 +9,12 @@
 //! Example: m1 leads. m2 has a lag, and m3 has caught up but is in a distant site. etcdtop chooses m2 if
 //! writes would wait more than three times as long with m3, and more than 10 ms.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use itertools::Itertools;
 
+use crate::advice::change::harmless;
 use crate::model::units::{latency, thousands};
 use crate::model::{ClusterEvidence, ClusterId, ClusterView, MemberId, MemberView, sentence};
 use crate::ops::call::LostCall;
@@ -20,6 +23,7 @@ use crate::ops::plan::builder::{PlanBuilder, PlanError};
 use crate::ops::plan::conditions::{
     Condition, MAX_LAG, all, diagnose, has_caught_up, has_leader, is_healthy, lag, not_yet, voter,
 };
+use crate::ops::plan::step_input::StepInput;
 use crate::ops::plan::{PlanRequest, Step, StepAction, etcdctl_for_member};
 
 impl PlanBuilder<'_> {
@@ -37,6 +41,11 @@ impl PlanBuilder<'_> {
             return;
         }
         self.plan.steps.push(Step::move_leader(view, from, to));
+        if let Some(leader) = view.member(from).filter(|m| m.is_hidden()) {
+            let reason =
+                sentence!("only the leader {} accepts this call, and this host cannot reach it", leader);
+            return self.block(reason, harmless!("run this command on the host of the leader"));
+        }
         if let Some(now) = view.member(from).and_then(|m| quorum_round_trip(view, m))
             && let Some(then) = view.member(to).and_then(|m| quorum_round_trip(view, m))
             && is_much_longer(then, now)
@@ -49,7 +58,10 @@ impl PlanBuilder<'_> {
                 &name
             ));
         }
-        self.require(check_before(self.plan.cluster, view, to), sentence!("{} is healthy", &name));
+        // The engine waits for a sign of life from a hidden voter.
+        let input = StepInput::new(Arc::clone(view), vec![to]);
+        let state = if view.member(to).is_some_and(MemberView::is_hidden) { "active" } else { "healthy" };
+        self.require(check_before(self.plan.cluster, &input, to), sentence!("{} is {state}", &name));
         match view.member(to).and_then(|m| lag(view, m)) {
             None => self.warn(sentence!("the lag of {} is unknown", &name)),
             Some(..=MAX_LAG) => self.pass(sentence!("{} has caught up", &name)),
@@ -71,19 +83,41 @@ impl Step {
 }
 
 /// Returns the step that moves the leader from a member to a healthy voter. It prefers members that are near
-/// a quorum, have caught up, and are not `avoided`. None if no other voter is healthy.
+/// a quorum, have caught up, and are not `avoided`, where the last is the worst. None if no other voter is healthy.
 pub fn move_to_best_voter(
     evidence: &ClusterEvidence,
     from: MemberId,
     different_data: &[MemberId],
     avoided: &[MemberId],
 ) -> Option<Step> {
-    let best = other_healthy_voters(evidence, Some(from)).min_by_key(|m| {
+    move_to_best(other_healthy_voters(evidence, Some(from)), evidence, from, different_data, avoided)
+}
+
+/// Like [`move_to_best_voter`], and also considers the hidden voters that have just given a sign of life.
+pub(in crate::ops) fn move_to_active_voter(
+    input: &StepInput,
+    from: MemberId,
+    different_data: &[MemberId],
+    avoided: &[MemberId],
+) -> Option<Step> {
+    let active =
+        input.voters().filter(|m| m.id != Some(from) && (m.state.is_healthy() || input.is_confirmed(m)));
+    move_to_best(active, input, from, different_data, avoided)
+}
+
+fn move_to_best<'a>(
+    candidates: impl Iterator<Item = &'a MemberView>,
+    evidence: &ClusterEvidence,
+    from: MemberId,
+    different_data: &[MemberId],
+    avoided: &[MemberId],
+) -> Option<Step> {
+    let best = candidates.min_by_key(|m| {
         (
             evidence.has_different_data(m) || m.id.is_some_and(|id| different_data.contains(&id)),
             is_far(evidence, m, from),
             !has_caught_up(evidence, m),
-            m.id.is_some_and(|id| avoided.contains(&id)),
+            avoided.iter().rposition(|id| m.id == Some(*id)),
             m.latency,
         )
     })?;
@@ -126,17 +160,22 @@ pub fn remaining(view: &ClusterView, to: MemberId) -> Result<PlanRequest, PlanEr
 }
 
 /// The lag does not matter: the old leader waits until the new one has caught up.
-pub fn check_before(cluster: ClusterId, evidence: &ClusterEvidence, to: MemberId) -> Condition {
-    match voter(evidence, to) {
-        Ok(m) => all([has_leader(evidence, cluster), is_healthy(evidence, m)]),
-        Err(reason) => reason,
-    }
+pub fn check_before(cluster: ClusterId, input: &StepInput, to: MemberId) -> Condition {
+    let target = match voter(input, to) {
+        Ok(m) if m.is_hidden() => input.check_sign_of_life(m),
+        Ok(m) => is_healthy(input, m),
+        Err(reason) => return reason,
+    };
+    all([has_leader(input, cluster), target])
 }
 
+/// A quorum must report the new leader. Hidden voters cannot be asked, so fewer reports are enough then:
+/// a member reports a leader only after a quorum has elected it.
 pub fn check_after(cluster: ClusterId, evidence: &ClusterEvidence, to: MemberId) -> Condition {
     let voters = evidence.voters().filter(|m| m.state.is_responding());
     let following = voters.filter(|m| m.status.as_ref().is_some_and(|s| s.leader == Some(to)));
-    if following.count() >= evidence.quorum().unwrap_or(1) {
+    let hidden = evidence.voters().filter(|m| m.is_hidden()).count();
+    if following.count() >= evidence.quorum().unwrap_or(1).saturating_sub(hidden).max(1) {
         return has_leader(evidence, cluster);
     }
     all([

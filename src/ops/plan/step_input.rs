@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use itertools::Itertools;
 
-use super::conditions::{OwnCommitIndex, find_lag};
-use crate::model::{ClusterEvidence, MemberId, MemberView};
+use super::conditions::{Condition, OwnCommitIndex, find_lag, not_yet};
+use crate::advice::change::harmless;
+use crate::model::{ClusterEvidence, MemberId, MemberView, sentence};
 
 /// The evidence of one poll, and what only the engine asks for.
 #[derive(Clone, Debug)]
@@ -36,6 +37,14 @@ impl StepInput {
 
     pub fn is_confirmed(&self, m: &MemberView) -> bool {
         m.id.is_some_and(|id| self.confirmed_members.contains(&id))
+    }
+
+    /// Returns the condition that a hidden member is confirmed.
+    pub(in crate::ops) fn check_sign_of_life(&self, m: &MemberView) -> Condition {
+        if self.is_confirmed(m) {
+            return Condition::Met;
+        }
+        not_yet(sentence!("no peer traffic from {} yet", m), harmless!("check that etcd runs on that member"))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Rolling defragmentation.
 
 mod defaults;
+mod early_move;
 mod etcd_defrag;
 mod late_move;
 mod liveness;

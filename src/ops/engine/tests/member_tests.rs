@@ -115,6 +115,14 @@ impl ClusterApi for &mut MemberSim {
 
     without_lock!();
 
+    async fn prepare_late_move(
+        &mut self,
+        (): &(),
+        _: Option<MemberId>,
+    ) -> Result<late_move::LateMove, LateMoveObstacle> {
+        Err(LateMoveObstacle::NoLease)
+    }
+
     async fn cause_commit(&mut self) -> bool {
         false
     }

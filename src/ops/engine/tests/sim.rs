@@ -43,6 +43,9 @@ struct SimCluster {
     status_latency: Duration,
     metrics_latency: Duration,
     next_call: Option<SimFault>,
+    has_lease: bool,
+    /// So many further moves of the leader are refused.
+    refused_moves: usize,
     targets: Vec<MemberId>,
     /// Whether the plan defragments the leader without moving it first.
     as_leader: bool,
@@ -155,6 +158,8 @@ impl SimCluster {
                 let (i, _) = *self.saved.get_or_insert((i % n, self.clock + Duration::from_secs(seconds)));
                 self.view.members[i].metrics_mut().snapshots_started = Some(1);
             }
+            SimFault::ClientHasLease => self.has_lease = true,
+            SimFault::RefusedMoves(count) => self.refused_moves = count,
             call => self.next_call = Some(call),
         }
     }
@@ -199,7 +204,7 @@ impl SimCluster {
         let view = &self.view;
         let others = view.members.iter().filter(|m| m.is_voter() && m.id != Some(member));
         let mut log = self.log.lock().unwrap();
-        let healthy = others.clone().filter(|m| m.state.is_healthy()).count();
+        let healthy = others.clone().filter(|m| m.state.is_healthy() || m.is_hidden()).count();
         // Under NOSPACE the member itself counts, because it still votes.
         let itself = usize::from(view.alarms.iter().any(|a| a.kind == AlarmKind::NoSpace));
         if healthy + itself < others.clone().count().min(view.quorum().unwrap()) {
@@ -224,7 +229,8 @@ impl SimCluster {
         if view.leader == Some(member) && has_pending {
             log.violations.push(format!("the leader m{} before others", i + 1));
         }
-        if view.leader == Some(member) && !self.as_leader {
+        let needs_move = !self.as_leader && !view.has_no_space();
+        if view.leader == Some(member) && needs_move {
             log.violations.push(format!("the leader m{} without moving it", i + 1));
         }
         if self.pending_defrag.is_some() {
@@ -245,6 +251,14 @@ impl ClusterApi for SimCluster {
     type Target = ();
 
     without_lock!();
+
+    async fn prepare_late_move(
+        &mut self,
+        (): &(),
+        _: Option<MemberId>,
+    ) -> Result<late_move::LateMove, LateMoveObstacle> {
+        Err(if self.has_lease { LateMoveObstacle::Authentication } else { LateMoveObstacle::NoLease })
+    }
 
     async fn connect(&mut self, action: &StepAction) -> Result<(), EtcdError> {
         self.next_moment();
@@ -282,7 +296,8 @@ impl ClusterApi for SimCluster {
             m.scrape_requested_at = now;
             m.latency = Some(self.status_latency);
         }
-        Arc::new(StepInput::new(Arc::new(self.view.clone()), Vec::new()))
+        let hidden = self.view.members.iter().filter(|m| m.is_hidden()).filter_map(|m| m.id).collect();
+        Arc::new(StepInput::new(Arc::new(self.view.clone()), hidden))
     }
 
     async fn execute(
@@ -315,6 +330,10 @@ impl ClusterApi for SimCluster {
         if let Some(SimFault::EndlessCall) = self.next_call {
             self.request_stop(StopMode::Abandon);
             std::future::pending::<()>().await;
+        }
+        if matches!(action, StepAction::MoveLeader { .. }) && self.refused_moves > 0 {
+            self.refused_moves -= 1;
+            self.next_call = Some(SimFault::RefusedCall);
         }
         let outcome = match (self.next_call.take(), action) {
             (Some(SimFault::LostResponse), StepAction::Defragment { member }) => {
@@ -372,7 +391,7 @@ impl ClusterApi for SimCluster {
             }
             (_, StepAction::MoveLeader { to, .. }) => {
                 let i = self.index(*to);
-                if self.view.members[i].state.is_healthy() {
+                if self.view.members[i].state.is_healthy() || self.view.members[i].is_hidden() {
                     self.set_leader(Some(i));
                 }
                 Ok(StepStats::default())
@@ -473,7 +492,8 @@ pub(super) fn try_run_plan(
         .filter(|s| matches!(s.action, StepAction::Defragment { .. }))
         .filter_map(|s| s.action.member())
         .collect();
-    let as_leader = request.leader_move() != Some(true) || evidence.voter_count() < 2;
+    let has_lease = faults.iter().any(|(_, fault)| matches!(fault, SimFault::ClientHasLease));
+    let as_leader = !request.leader_move().unwrap_or(has_lease) || evidence.voter_count() < 2;
     let name = plan.confirm_name.clone();
     let confirmed = confirm(plan, &AccessMode::ReadWrite, &name).map_err(|e| e.to_string())?;
     let log = Arc::new(Mutex::new(SimLog::default()));

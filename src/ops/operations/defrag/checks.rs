@@ -12,7 +12,7 @@
 
 use std::time::Duration;
 
-use crate::advice::change::{Change, harmless};
+use crate::advice::change::Change;
 use crate::advice::next_step::NextStep;
 use crate::model::cluster::quota_severity;
 use crate::model::host::DiskError;
@@ -78,10 +78,7 @@ fn wait_for_missing_voter(view: &StepInput, missing: &[&MemberView]) -> Conditio
     let hidden_follower = missing.iter().rfind(|m| m.is_hidden() && m.id != view.leader);
     let Some(&m) = hidden_follower.or(missing.first()) else { return Met };
     if m.is_hidden() {
-        return not_yet(
-            sentence!("no peer traffic from {} yet", m),
-            harmless!("check that etcd runs on that member"),
-        );
+        return view.check_sign_of_life(m);
     }
     check_member(view, m)
 }

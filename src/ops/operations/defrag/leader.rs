@@ -2,21 +2,28 @@
 //!
 //! A move fails the writes that are on their way to the leader. A leader that stalls renews no lease.
 //! So by default the leader is moved first only if a long stall is expected. Otherwise it gets a late move:
-//! etcd accepts `MoveLeader` during the defragmentation. If only authentication or the release prevents that,
-//! and a client has a lease, the leader is moved first too. `docs/reference/benchmarks.md` has the measurements.
+//! etcd accepts `MoveLeader` during the defragmentation. If no late move is possible, and a client has a lease,
+//! the leader is moved first too. `docs/reference/benchmarks.md` has the measurements.
+//!
+//! If a client has a lease, and a planned early move has not happened, the leader does not stall: the move is
+//! tried again, and then the leader is skipped. Under NOSPACE it stalls anyway, because that is the way out.
 
 use std::time::Duration;
 
+use crate::advice::change::{Change, harmless};
 use crate::model::cluster::defragmentation::LONG_STALL;
 use crate::model::cluster::stall_forecast::StallForecast;
 use crate::model::cluster::upgrade::release_of;
 use crate::model::version::known_defects::FORMER_LEADER_REVOKES_LEASES;
-use crate::model::{ClusterEvidence, ClusterView, MemberId};
+use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberView, sentence};
 use crate::ops::operations::move_leader::move_to_best_voter;
 use crate::ops::plan::builder::PlanBuilder;
-use crate::ops::plan::conditions::{Condition, check_member};
+use crate::ops::plan::conditions::{Condition, Refusal, check_member, diagnose};
 use crate::ops::plan::{Plan, hazards};
 use crate::ops::table::StepKind;
+
+/// Each failed move can block the writes for an election timeout.
+pub const MAX_EARLY_MOVES: usize = 3;
 
 /// Why the leader is not moved during its defragmentation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
@@ -35,14 +42,14 @@ pub enum LateMoveObstacle {
 }
 
 impl LateMoveObstacle {
-    /// Returns why the leader must be moved first instead. The other obstacles leave no lease to protect,
-    /// or no safe move.
+    /// Returns why the leader must be moved first instead, or `None` if there is no lease to protect.
     pub const fn reason_to_move_first(self) -> Option<&'static str> {
         match self {
             Self::Authentication => Some("to protect leases: authentication allows no later move"),
             Self::OldRelease => Some("to protect leases: this etcd version allows no later move"),
             Self::NoResponse => Some("to protect leases: authentication may prevent a later move"),
-            Self::NoLease | Self::TooFewVoters => None,
+            Self::TooFewVoters => Some("to protect leases: too few voters respond for a later move"),
+            Self::NoLease => None,
         }
     }
 }
@@ -62,11 +69,8 @@ pub(in crate::ops) fn describe_leader_effect(plan: &Plan, view: &ClusterView) ->
     }
     let leader = view.leader?;
     let step = plan.steps.iter().find(|step| step.action.defragmented_member() == Some(leader))?;
-    if !should_move_first(step.forecast?) {
+    if !can_move_leader(view) || !should_move_first(step.forecast?) {
         return None;
-    }
-    if !can_move_leader(view) {
-        return describe_leader_rule(plan, view);
     }
     // The steps before it can still correct the forecast.
     Some("The leader will probably be moved first. A few writes can fail.".into())
@@ -74,11 +78,8 @@ pub(in crate::ops) fn describe_leader_effect(plan: &Plan, view: &ClusterView) ->
 
 /// A plan for a follower has the rule too, because the member can become the leader before its turn.
 fn describe_leader_rule(plan: &Plan, view: &ClusterView) -> Option<String> {
-    if !plan.has_step(StepKind::Defragment) || view.voter_count() < 2 {
+    if !plan.has_step(StepKind::Defragment) || !can_move_leader(view) {
         return None;
-    }
-    if !can_move_leader(view) {
-        return Some("The leader is not moved: this host reaches too few voters.".into());
     }
     Some(match plan.request.leader_move() {
         Some(true) => "The leader is moved before its defragmentation. A few writes can fail.".into(),
@@ -91,9 +92,21 @@ fn describe_leader_rule(plan: &Plan, view: &ClusterView) -> Option<String> {
     })
 }
 
-/// A move is confirmed only when a quorum reports the new leader to this host.
 pub fn can_move_leader(view: &ClusterView) -> bool {
-    view.healthy_voter_count() >= view.quorum().unwrap_or_default().max(2)
+    view.voter_count() > 1
+}
+
+/// Returns why the defragmentation of a leader is skipped after its early moves have failed.
+pub fn refuse_unmoved_leader(evidence: &ClusterEvidence, leader: &MemberView) -> Refusal {
+    let again = format!("defrag --member={}", leader.argument());
+    let accept = evidence.connection.etcdtop(&format!("{again} --move-leader=false"));
+    let next = diagnose(evidence)
+        .then(harmless!("try again").by_shell(evidence.connection.etcdtop(&again)))
+        .then(Change::new("defragment it as the leader").by_shell(accept).only_if("if leases may expire"));
+    Refusal::new(
+        sentence!("the leader {} could not be moved, and its stall could make leases expire", leader),
+        next,
+    )
 }
 
 pub fn should_move_first(forecast: StallForecast) -> bool {

@@ -180,8 +180,8 @@ async fn leader_is_moved_first_if_a_certificate_authenticates_without_a_password
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-all: root"]
-async fn move_without_a_response_is_sent_once_and_does_not_fail_the_run() {
+#[ignore = "make test-guards: root"]
+async fn move_without_a_response_is_sent_once_and_fails_the_run() {
     let (cluster, proxies) = behind_proxies(SandboxOptions::default()).await;
     cluster.etcdctl(&["lease", "grant", "600"]);
     let job = JobHost::new(endpoints_of(&proxies));
@@ -189,6 +189,7 @@ async fn move_without_a_response_is_sent_once_and_does_not_fail_the_run() {
     let (mut running, stall) = stall_leader(&cluster, cluster.leader(), &job, &[]).await;
     running.while_running(call.wait()).await;
     drop(stall);
-    let (note, moves) = finish(running, &job).await;
-    assert!(note.starts_with("leader not moved (the move failed") && moves == 1, "{moves}: {note}");
+    let (code, last, err) = running.wait_for_exit().await;
+    assert_eq!((code, last["steps"][0]["result"].as_str()), (1, Some("done")), "{last}\n{err}");
+    assert_eq!(job.journal().iter().filter(|line| is_late_move(line)).count(), 1);
 }

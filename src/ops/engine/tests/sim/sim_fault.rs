@@ -26,6 +26,10 @@ pub enum SimFault {
     RestartInCall(u64),
     /// The next call fails with an error that proves that nothing was done.
     RefusedCall,
+    /// So many moves of the leader fail like [`Self::RefusedCall`].
+    RefusedMoves(usize),
+    /// From now on a client has a lease. The simulation allows no late move.
+    ClientHasLease,
     /// The next connection fails.
     NoConnection,
     /// All further connections lead to another server.
