@@ -17,8 +17,10 @@ use crate::model::{Bytes, MemberView};
 const USUAL_RATE: f64 = 100.0 * 1024.0 * 1024.0;
 /// No member copies more bytes in a second.
 const MAX_RATE: f64 = 8.0 * USUAL_RATE;
-/// Up to this growth of the db, any measurement is scaled.
+/// Beyond this growth of the db, no measurement is scaled. The stall of a small db may have had another cause.
 const MAX_GROWTH: f64 = 4.0;
+/// A long stall can refuse the job that would measure it again, so it must expire.
+const MAX_MEASUREMENT_AGE: Duration = Duration::from_hours(30 * 24);
 /// The time for a smaller db does not depend on its size. bbolt also grows a file in such steps.
 const MIN_SIZE: Bytes = Bytes(16 << 20);
 /// Calls of fsync for an empty db: etcd commits the old file, and creates, commits and opens the new one.
@@ -49,7 +51,7 @@ pub enum ForecastSource {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StallForecast {
     pub time: Duration,
-    /// `None` for a measurement at an unknown size. Its time is not scaled.
+    /// The size that `time` is for. `None` for a measurement at an unknown size, which is not scaled.
     pub in_use: Option<Bytes>,
     pub source: ForecastSource,
 }
@@ -103,14 +105,21 @@ impl StallForecast {
             StallSource::Log => ForecastSource::Log,
             StallSource::Metrics | StallSource::Polls => ForecastSource::Metrics,
         };
+        let forecast = Self { time: last.stall, in_use: last.after, source };
         // A short stall of a much smaller db says nothing about this one.
-        let may_have_grown =
-            last.after.is_none_or(|then| bytes_to_copy(in_use) > MAX_GROWTH * bytes_to_copy(then));
-        let is_too_fast = last.stall < seconds(bytes_to_copy(in_use) / MAX_RATE);
-        if may_have_grown && in_use > MIN_SIZE && is_too_fast {
+        if forecast.is_of_much_smaller_db(in_use) && last.stall < Self::from_size(in_use).time {
             return None;
         }
-        Some(Self { time: last.stall, in_use: last.after, source }.update(Some(in_use), &[]))
+        let is_too_fast = in_use > MIN_SIZE && last.stall < seconds(bytes_to_copy(in_use) / MAX_RATE);
+        if last.after.is_none() && is_too_fast {
+            return None;
+        }
+        Some(forecast.scale(in_use))
+    }
+
+    fn is_of_much_smaller_db(self, in_use: Bytes) -> bool {
+        let has_grown = self.in_use.is_some_and(|then| in_use.as_f64() > MAX_GROWTH * then.as_f64());
+        self.is_measured() && has_grown && in_use > MIN_SIZE
     }
 
     /// Returns the forecast for the size in use now, which a compaction may have lowered.
@@ -127,9 +136,11 @@ impl StallForecast {
     }
 
     fn scale(self, in_use: Bytes) -> Self {
-        let Some(then) = self.in_use else {
-            return Self { time: seconds(self.time.as_secs_f64()), ..self };
-        };
+        let unscaled = Self { time: seconds(self.time.as_secs_f64()), ..self };
+        let Some(then) = self.in_use else { return unscaled };
+        if self.is_of_much_smaller_db(in_use) {
+            return unscaled;
+        }
         let factor = bytes_to_copy(in_use) / bytes_to_copy(then);
         Self { time: seconds(self.time.as_secs_f64() * factor), in_use: Some(in_use), ..self }
     }
@@ -179,12 +190,19 @@ impl fmt::Display for StallForecast {
 /// Then the longer stall counts, unless the last known one is from this hour.
 fn last_defragmentation<'a>(m: &MemberView, past: &'a [Defragmentation]) -> Option<&'a Defragmentation> {
     let own = past.iter().filter(|old| Some(old.member) == m.id && old.state == DefragmentationState::Done);
+    let own = own.filter(|old| !has_expired(old, m));
     let last = own.clone().max_by_key(|old| old.from)?;
     if m.status_at.is_some_and(|now| time_between(last.from, now) <= RECENT) {
         return Some(last);
     }
     let possibly_last = own.filter(|old| old.to >= last.from);
     possibly_last.max_by_key(|old| old.stall)
+}
+
+/// The earliest possible start counts, because a counter of `/metrics` is new in each scrape.
+/// A time in the future comes from a wrong clock, and expires too.
+fn has_expired(old: &Defragmentation, m: &MemberView) -> bool {
+    m.status_at.is_some_and(|now| now.duration_since(old.from).unsigned_abs() > MAX_MEASUREMENT_AGE)
 }
 
 fn bytes_to_copy(in_use: Bytes) -> f64 {
@@ -233,6 +251,35 @@ mod tests {
         ] {
             let forecast = StallForecast::new(&member(2_000), &past, slow_sync);
             assert_eq!((forecast.time.as_secs(), forecast.source), expected);
+        }
+    }
+
+    #[test]
+    fn measurement_of_any_source_expires() {
+        for (days, expected) in [(7, 200), (29, 200), (31, 20)] {
+            let dated =
+                [StallSource::Journal, StallSource::Log].map(|s| past(s, days * 24, 200_000, Some(2_000)));
+            let counter =
+                Defragmentation { from: dated[0].from, ..past(StallSource::Metrics, 0, 200_000, None) };
+            let future = Defragmentation { from: test_time() + Duration::from_hours(days * 24), ..dated[0] };
+            for old in [dated[0], dated[1], counter, future] {
+                assert_eq!(
+                    StallForecast::new(&member(2_000), &[old], None).time.as_secs(),
+                    expected,
+                    "{old:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn stall_of_a_much_smaller_db_is_not_scaled() {
+        for (then, now, expected) in [(0, 55, 40), (100, 1_000, 40), (100, 400, 160), (100, 8_000, 80)] {
+            let planned =
+                StallForecast::new(&member(now), &[past(StallSource::Journal, 1, 40_000, Some(then))], None);
+            // The engine scales the forecast again before the step.
+            let updated = planned.update(Some(Bytes(now << 20)), &[]);
+            assert_eq!([planned, updated].map(|f| f.time.as_secs()), [expected; 2], "{then} to {now} MiB");
         }
     }
 

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use etcdtop::sandbox::SandboxOptions;
+use jiff::Timestamp;
 use serde_json::json;
 
+use crate::common::clock::MovedClock;
 use crate::common::run::{RunOutput, json};
 use crate::common::wait_for;
 use crate::support::cluster::TestCluster;
@@ -70,6 +72,17 @@ async fn stall_beyond_the_probe_needs_the_flag_that_the_steps_name() {
 
     run(&host, 3, &format!("{etcdtop} defrag --yes"));
     run(&host, 0, &format!("{etcdtop} defrag --dry-run {FLAG}"));
+    // Only the refused job could renew that measurement.
+    let clock = MovedClock::new();
+    for (days, exit_code) in [(7, 3), (31, 0)] {
+        let [(_, library), (name, offset)] = clock.env(Timestamp::now() + Duration::from_hours(days * 24));
+        host.write_file("/etc/clock.so", std::fs::read(library).unwrap(), 0o755, 0);
+        run(
+            &host,
+            exit_code,
+            &format!("LD_PRELOAD=/etc/clock.so {name}={offset} {etcdtop} defrag --dry-run"),
+        );
+    }
     write_manifest(&host, &cluster, 600);
     run(&host, 0, &format!("{etcdtop} defrag --dry-run"));
 
