@@ -133,7 +133,8 @@ pub(super) const TALOS: InstallationRow = InstallationRow {
     renew_certificates: || {
         Change::new("reboot the node, which renews the certificate").by_shell("talosctl -n {host} reboot")
     },
-    set_flag: "set {entries} under cluster.etcd.extraArgs in the machine configuration",
+    // From 1.15 on, the change restarts etcd at once. An upgraded node can still have `cluster.etcd`.
+    set_flag: "set {entries} in extraArgs of EtcdMemberConfig or cluster.etcd, one node at a time",
     may_start_empty: false,
     remove_member: Some("run talosctl -n {host} reset. For a dead node, use talosctl etcd remove-member"),
     metrics_url: Some("https://*:2383"),

@@ -148,6 +148,16 @@ fn each_row_and_each_cause_has_short_steps() {
     }
 }
 
+/// Talos 1.15 restarts etcd as soon as its configuration changes, so a later step would warn too late.
+#[test]
+fn setting_of_talos_names_both_places_and_one_node_at_a_time() {
+    let advice =
+        Installation::from(Talos).setting_advice(&crate::advice::setting::AdvisedSetting::Quota, None);
+    for part in ["quota-backend-bytes", "EtcdMemberConfig", "cluster.etcd", "one node at a time"] {
+        assert!(advice.contains(part), "{advice}");
+    }
+}
+
 #[test]
 fn search_for_what_stops_etcd_ends_with_a_repair() {
     for kind in InstallationKind::iter() {
