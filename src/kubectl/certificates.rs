@@ -241,7 +241,9 @@ impl DebugPod {
         let delete =
             ["delete", "pod", &self.name, "--wait=false", "--ignore-not-found", "--request-timeout=10s"];
         let mut deletion = in_shell(DELETE_SCRIPT, &self.context, &delete)
-            .and_then(|mut shell| shell.spawn())
+            // With `--interactive` in a kuberc, kubectl deletes nothing and exits with 0.
+            // Only this call ignores that file, because it can also restrict the credential plugins.
+            .and_then(|mut shell| shell.env("KUBERC", "off").spawn())
             .map_err(DebugPodError::Shell)?;
         let files = self.create_and_read(&deletion).await;
         // `wait` closes the standard input of the shell.

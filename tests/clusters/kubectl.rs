@@ -226,6 +226,15 @@ fn pod_is_deleted_if_etcdtop_is_killed() {
 }
 
 #[test]
+fn pod_is_deleted_although_a_kuberc_asks_before_each_deletion() {
+    let laptop = Laptop::new();
+    laptop.write("kuberc", "defaults: [{command: delete, options: [{name: interactive, default: 'true'}]}]");
+    laptop.write("error-exec", REFUSED);
+    laptop.try_run("KUBERC=kuberc plugin --debug-pod status");
+    assert_eq!(laptop.read("pod-events"), "created\ndeleted\n");
+}
+
+#[test]
 fn pod_is_deleted_if_etcdtop_ends_during_its_creation() {
     for signal in [Signal::INT, Signal::TERM, Signal::HUP, Signal::KILL] {
         let laptop = Laptop::new();
