@@ -132,6 +132,10 @@ impl PendingCall {
         self.stable.is_some_and(|period| at.saturating_sub(period.since) >= wait)
     }
 
+    pub const fn outage(&self) -> Duration {
+        self.outage
+    }
+
     /// Returns whether a request to stop may end the wait for the outcome.
     pub fn is_min_wait_over(&self, at: Duration) -> bool {
         at.saturating_sub(self.sent_at) >= MIN_WAIT
@@ -285,6 +289,25 @@ mod tests {
         let status = after.members[1].status.as_mut().unwrap();
         status.db_size = Some(Bytes(1));
         assert_eq!(resolve(&pending, &action, &before, &after, s(2)), Some(StepOutcome::Done));
+    }
+
+    #[test]
+    fn member_that_stays_down_ends_the_wait_on_a_release_that_crashes() {
+        for (version, has_peers, is_over) in
+            [("3.5.16", false, true), ("3.5.16", true, false), ("3.5.17", false, false)]
+        {
+            let mut before = with_counters(false, 0);
+            before.members[1].status.as_mut().unwrap().version = version.into();
+            let member = before.members[1].id.unwrap();
+            let mut now = crate::testing::with_state(before.clone(), 1, MemberState::Refused, "");
+            now.members[0].metrics_mut().active_peers = vec![(member, has_peers)];
+            let action = StepAction::Defragment { member };
+            let mut pending = PendingCall::new(&action, Some(member), DEADLINE, s(0));
+            for (at, expected) in [(s(5), false), (s(20), is_over)] {
+                pending.observe(&now, at);
+                assert_eq!(resolve(&pending, &action, &before, &now, at).is_some(), expected, "{version}");
+            }
+        }
     }
 
     #[test]

@@ -189,6 +189,7 @@ impl<C: ClusterApi> Engine<'_, C> {
         let sent_at = self.cluster.clock().saturating_sub(called.duration);
         let mut took_ms = Some(u64::try_from(called.duration.as_millis()).unwrap_or(u64::MAX));
         let mut output = StepStats::default();
+        let is_db_not_written = matches!(&called.outcome, Err(EtcdError::DbNotWritten { .. }));
         let end = match called.outcome {
             Ok(returned) => {
                 output = returned;
@@ -245,6 +246,11 @@ impl<C: ClusterApi> Engine<'_, C> {
             self.stalls.push((member, StallForecast::from_step(unavailable, size)));
         }
         let end = self.end_step(end, stats).await;
+        // The next disk may be as full, and a second crash would cost the quorum. So no other step runs.
+        if is_db_not_written && let Some(crash) = self.wait_for_crash(before).await {
+            let reason = sentence!("{}: {}", &self.step().title, crash);
+            return Err(WaitError::Ended(OperationOutcome::Failed(reason)));
+        }
         let is_partial = matches!(end, StepOutcome::Failed(_))
             && match self.step().action.properties().safe_point {
                 SafePoint::AfterBatch | SafePoint::AfterCleanup => true,

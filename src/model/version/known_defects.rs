@@ -102,6 +102,15 @@ pub const FORMER_LEADER_REVOKES_LEASES: Defect = Defect {
     source: "etcd#15247",
 };
 
+/// The member has no open transaction after the error, and panics at its next read or write.
+pub const FAILED_DEFRAGMENTATION_CRASHES: Defect = Defect {
+    what: "the member crashes",
+    since: Release(3, 4, 0),
+    fixed_in: &[Release(3, 4, 35), Release(3, 5, 17)],
+    condition: DefectCondition::Other("when a defragmentation fails, for example on a full disk"),
+    source: "etcd#18810",
+};
+
 /// The most harmful defect comes first.
 pub const DEFECTS: &[Defect] = &[
     Defect {
@@ -209,6 +218,7 @@ pub const DEFECTS: &[Defect] = &[
         condition: DefectCondition::Always,
         source: "changelog 3.5.13, 3.5.18",
     },
+    FAILED_DEFRAGMENTATION_CRASHES,
     FORMER_LEADER_REVOKES_LEASES,
     Defect {
         what: "renewing a revoked lease reports success",
@@ -311,6 +321,11 @@ mod tests {
             ("3.6.4", "etcd#20271", true),
             ("3.6.5", "etcd#20271", false),
             ("3.7.0", "etcd#20271", false),
+            ("3.4.34", "etcd#18810", true),
+            ("3.4.35", "etcd#18810", false),
+            ("3.5.16", "etcd#18810", true),
+            ("3.5.17", "etcd#18810", false),
+            ("3.6.0", "etcd#18810", false),
             // 3.4 was out of support before the fix.
             ("3.4.45", "CVE-2026-73500", true),
             ("3.7.0", "CVE-2026-73500", true),

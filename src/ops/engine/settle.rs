@@ -1,6 +1,7 @@
 //! Polls the members after a call: until its outcome is known, and until the condition after it is met.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::api::{ClusterApi, PollScope};
 use super::state::{Engine, WaitError};
@@ -10,6 +11,7 @@ use crate::model::{ClusterEvidence, ClusterView, MemberView, Sentence, sentence}
 use crate::ops::call::{LostCall, PendingCall};
 use crate::ops::dispatch;
 use crate::ops::operations::compact::{COMMITS_UNTIL_UPDATED, check_compacted, is_in_use_updated};
+use crate::ops::operations::defrag::crash::{crashing_release, describe_crash};
 use crate::ops::outcome::{StepOutcome, StepStats};
 use crate::ops::plan::conditions::Condition;
 use crate::ops::plan::step_input::StepInput;
@@ -18,6 +20,7 @@ use crate::ops::table::properties::LostResponse;
 
 /// A slow disk puts several writes into one commit.
 const MAX_WRITES: u64 = 15;
+const CRASH_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl<C: ClusterApi> Engine<'_, C> {
     /// Waits for the condition after a step that was done.
@@ -30,6 +33,23 @@ impl<C: ClusterApi> Engine<'_, C> {
         let timeout = self.timeouts.condition_timeout;
         self.wait_for(PollScope::Status, timeout, good_polls, |plan, view| check_after(plan, &action, view))
             .await
+    }
+
+    /// Returns what has become of the member of a failed defragmentation, if its release crashes then.
+    pub(super) async fn wait_for_crash(&mut self, before: &ClusterView) -> Option<Sentence> {
+        let member = self.step().action.defragmented_member()?;
+        let release = crashing_release(before.member(member)?)?;
+        // The member crashes at the next write. Without clients, that would be the release of the lock.
+        self.cluster.cause_commit().await;
+        let deadline = self.cluster.clock() + CRASH_TIMEOUT;
+        loop {
+            let view = self.cluster.refresh_view(PollScope::Status).await;
+            let m = view.member(member)?;
+            if !m.state.is_responding() || self.cluster.clock() >= deadline {
+                return Some(describe_crash(&view, m, release));
+            }
+            self.pause(PollScope::Status).await;
+        }
     }
 
     async fn can_resend(&mut self, action: &StepAction, view: &StepInput) -> bool {

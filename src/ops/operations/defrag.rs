@@ -1,6 +1,7 @@
 //! Rolling defragmentation: one voter at a time, the leader last.
 
 pub(in crate::ops) mod checks;
+pub(in crate::ops) mod crash;
 pub(crate) mod leader;
 mod liveness;
 pub(in crate::ops) mod plan;

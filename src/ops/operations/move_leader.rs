@@ -44,7 +44,7 @@ impl PlanBuilder<'_> {
         if let Some(leader) = view.member(from).filter(|m| m.is_hidden()) {
             let reason =
                 sentence!("only the leader {} accepts this call, and this host cannot reach it", leader);
-            return self.block(reason, harmless!("run this command on the host of the leader"));
+            return self.block(reason, harmless!("run it again on the host of the leader"));
         }
         if let Some(now) = view.member(from).and_then(|m| quorum_round_trip(view, m))
             && let Some(then) = view.member(to).and_then(|m| quorum_round_trip(view, m))

@@ -301,7 +301,7 @@ mod tests {
             ] {
                 for request in [PlanRequest::Defragment(DefragOptions::default()), RECOVER] {
                     let checks = plan(&request, &input).unwrap().checks;
-                    let found: Vec<_> = checks.iter().filter(|c| c.line.contains("etcd#")).collect();
+                    let found: Vec<_> = checks.iter().filter(|c| c.line.contains("lose data")).collect();
                     assert_eq!(found.len(), sources.len().min(1), "{version}: {found:?}");
                     for source in sources {
                         let is_named = found[0].line.contains("m2: ") && found[0].line.contains(source);

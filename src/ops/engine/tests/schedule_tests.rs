@@ -185,14 +185,15 @@ fn call_that_etcd_always_refuses_fails() {
 #[test]
 fn member_that_does_not_fit_into_the_window_stops_no_other() {
     let window = Some(TimeWindow::parse("07:59-08:01Z").unwrap());
-    let request =
-        PlanRequest::Defragment(DefragOptions { move_leader: Some(false), ..DefragOptions::default() });
+    let view = cluster_with_old_stall(1);
+    let excluded = Vec::from_iter(view.members[2].id);
+    let request = PlanRequest::Defragment(DefragOptions { excluded, ..DefragOptions::default() });
     let options = RunOptions { window, ..RunOptions::default() };
     // The operation starts at 08:00, and the first member waits for 54 s.
     let faults = vec![(1, SimFault::OtherClientSaves(1, 54))];
-    let (end, log, _) = run_plan_with(&options, None, &request, cluster_with_old_stall(1), faults);
+    let (end, log, _) = run_plan_with(&options, None, &request, view, faults);
     assert!(matches!(end, OperationOutcome::CheckFailed(_)), "{end}");
-    assert_eq!(log.defragmented.len(), 2);
+    assert_eq!(log.defragmented, [0]);
 }
 
 #[test]

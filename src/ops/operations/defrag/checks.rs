@@ -12,6 +12,7 @@
 
 use std::time::Duration;
 
+use super::crash::{crashing_release, describe_crash, describe_defect};
 use crate::advice::change::Change;
 use crate::advice::next_step::NextStep;
 use crate::model::cluster::quota_severity;
@@ -152,7 +153,7 @@ pub fn resolve(lost: &LostCall<'_>, member: MemberId) -> Option<StepOutcome> {
     let Some(now) = lost.now.member(member) else { return Some(lost.fail("the member was removed")) };
     let before = lost.before.member(member)?;
     if !now.state.is_responding() {
-        return None;
+        return resolve_crash(lost, before, now);
     }
     // A snapshot from the leader makes the file smaller too, but a member that had caught up gets none.
     let has_shrunk = before.db_size().zip(now.db_size()).is_some_and(|(before, now)| now < before);
@@ -167,7 +168,12 @@ pub fn resolve(lost: &LostCall<'_>, member: MemberId) -> Option<StepOutcome> {
     }
     // A restart ends a running defragmentation.
     if counter == Counter::Restarted {
-        return lost.fail_if_expired(sentence!("{} was restarted, and its db size is unchanged", now));
+        let mut reason = sentence!("{} was restarted, and its db size is unchanged", now);
+        if let Some(release) = crashing_release(before) {
+            reason =
+                sentence!("{}. {}: check the free space of its data disk", reason, describe_defect(release));
+        }
+        return lost.fail_if_expired(reason);
     }
     if new_metrics(now).is_some_and(|metrics| metrics.defrag_inflight == Some(true)) {
         return None;
@@ -186,6 +192,26 @@ pub fn resolve(lost: &LostCall<'_>, member: MemberId) -> Option<StepOutcome> {
     Some(StepOutcome::Unknown(sentence!(
         "{error}; {} responds again, but its db size is not smaller; it is safe to try again",
         now
+    )))
+}
+
+/// A supervisor has started a crashed member again after this time, if there is one.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// With clients, the crash after a failed defragmentation can come before its response.
+fn resolve_crash(lost: &LostCall<'_>, before: &MemberView, now: &MemberView) -> Option<StepOutcome> {
+    let release = crashing_release(before)?;
+    let connected = (now.id?, true);
+    // A tunnel can refuse connections too, while the defragmentation goes on.
+    let has_peers =
+        lost.now.responding().filter_map(new_metrics).any(|m| m.active_peers.contains(&connected));
+    if now.state != MemberState::Refused || has_peers || lost.call.outage() < RESTART_TIMEOUT {
+        return None;
+    }
+    Some(StepOutcome::Unknown(sentence!(
+        "{}; {}",
+        lost.call.error.to_string(),
+        describe_crash(lost.now, now, release)
     )))
 }
 

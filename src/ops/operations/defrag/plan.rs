@@ -475,6 +475,7 @@ impl<'a> PlanBuilder<'a> {
                 ));
             }
         }
+        self.crash_check(targets);
     }
 
     /// Returns whether the plan gets closer to disarming NOSPACE, even if a member lacks disk space.

@@ -24,11 +24,11 @@ fn host_of(cluster: &TestCluster, member: usize) -> JobHost {
     JobHost::new(cluster.members()[member].client.raw())
 }
 
-/// Returns the action and the result of each step, such as `move_leader failed`.
+/// Returns the action and the state of each step, such as `move_leader failed`.
 fn steps(report: &Value) -> Vec<String> {
     let steps = report["steps"].as_array().unwrap().iter();
     steps
-        .map(|step| format!("{} {}", step["action"].as_str().unwrap(), step["result"].as_str().unwrap()))
+        .map(|step| format!("{} {}", step["action"].as_str().unwrap(), step["state"].as_str().unwrap()))
         .collect()
 }
 

@@ -152,7 +152,7 @@ fn name_for_an_earlier_plan_does_not_confirm_the_changed_one() {
 
 #[test]
 fn default_plans_have_no_warning_that_an_option_would_remove() {
-    for (version, key) in itertools::iproduct!(["3.7.4", "3.5.16"], ["c", "d", "D", "R"]) {
+    for (version, key) in itertools::iproduct!(["3.7.4", "3.5.22"], ["c", "d", "D", "R"]) {
         let mut view = if key == "R" { no_space() } else { healthy(3) };
         view.members.iter_mut().for_each(|m| m.status.as_mut().unwrap().version = version.into());
         let mut s = prod(view, 9 * GIB);
