@@ -15,6 +15,7 @@ mod different_data;
 mod empty_start;
 mod members;
 mod request;
+mod restored_data;
 mod split;
 #[cfg(test)]
 mod tests;
@@ -22,7 +23,7 @@ mod tests;
 pub(super) use advice::{
     REMOVE_FORCE_FLAG, advise_revert, describe_cause, describe_lost_quorum, needs_choice_before_start,
 };
-pub use advice::{advise, advise_on_two_clusters, alternatives};
+pub use advice::{advise, advise_force_new_cluster, advise_on_two_clusters, alternatives};
 pub use choice::{Repair, RepairChoice, choose_repair};
 pub(super) use cluster_relation::{old_members, started_members};
 pub use copies::{copy_first, diagnose_on, list_copies, needs_private_copy};

@@ -9,4 +9,5 @@ pub(super) mod reader;
 pub(super) mod repair_evidence;
 pub(crate) mod restore;
 pub(super) mod restore_journal;
+mod restored_wal;
 pub(super) mod unused;

@@ -17,6 +17,7 @@ mod past_errors;
 mod random_recoveries;
 mod recovery;
 mod refused_restores;
+mod restored_by_hand;
 mod second_cluster;
 mod settings;
 mod signals;

@@ -23,11 +23,12 @@ use super::cluster_relation::{
     ClusterRelation, RunningPeer, may_have_removed, running_peers, started_members,
 };
 use super::copies::{
-    copy_first, describe_file, diagnose_again, diagnose_members, diagnose_on, labels, list_copies,
-    search_files, search_members, stopped_container,
+    copy_command, copy_first, describe_file, diagnose_again, diagnose_members, diagnose_on, labels,
+    list_copies, search_files, search_members, stopped_container,
 };
 use super::empty_start::{search_before_empty_start, search_before_new_cluster, use_nearby_data};
 use super::members::{peer_port, stop_etcd_step};
+use super::restored_data::{advise_restored_wal, describe_restored_wal, describe_undo, keep_or_undo};
 use crate::advice::change::{Change, harmless};
 use crate::advice::installation::Procedure;
 use crate::advice::installation::Procedure::{RecoverQuorum, Restore};
@@ -105,6 +106,7 @@ pub fn describe_cause(evidence: &RepairEvidence, repair: &Repair) -> Option<Sent
 fn describe_data_to_save(repair: &Repair) -> Option<Sentence> {
     let cause = match repair {
         Repair::Mount(path) => sentence!("cannot use its data: {} is not mounted", quoted_path(path)),
+        Repair::UseRestoredWal(wal) => describe_restored_wal(wal),
         Repair::PutBack(UnusedData { path, revision, .. }) => {
             let revision = format_revision(*revision);
             sentence!("does not use its data, which is in {} (revision {revision})", quoted_path(path))
@@ -345,10 +347,15 @@ fn steps_of(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
         Repair::Nothing => harmless!("find out what this member needs").by_etcdtop("diagnose"),
         Repair::Mount(path) => advise_mount(installation, path),
         Repair::Reconnect(names) => advise_reconnect(evidence, names),
+        Repair::UseRestoredWal(wal) => {
+            advise_restored_wal(evidence, wal, advise_start(&after_stop(evidence).own))
+        }
         Repair::PutBack(unused) => {
             // The other members may have started empty too, so the last step is not a start.
             let repair = stop.then(advise_put_back(installation, unused, loss)).then(diagnose_again());
-            if choice.loses_own_writes {
+            if let Some(undo) = describe_undo(evidence, &unused.path, unused.written_at) {
+                keep_or_undo(keep_own_db(own), &undo, repair)
+            } else if choice.loses_own_writes {
                 repair.continue_only_if("you have not replaced the data on purpose")
             } else {
                 repair.measured()
@@ -802,11 +809,52 @@ fn use_best_source(evidence: &RepairEvidence, best: &RepairSource) -> Change {
     if evidence.own.setup.installation.manual(procedure_for(evidence, best)).is_none() {
         stop = stop_steps(evidence, best);
     }
-    if sources.len() == 1 {
-        return stop.then(use_source(evidence, best, describe_source(evidence, best)));
+    let steps = if sources.len() == 1 {
+        stop.then(use_source(evidence, best, describe_source(evidence, best)))
+    } else {
+        stop.then(harmless!("choose only one: writes that are only in the other copies are lost"))
+            .then_one_of(sources.iter().map(|source| choice_of(evidence, source)).collect())
+    };
+    if let RepairSource::File(copy) = best
+        && let Some(undo) = describe_undo(evidence, &copy.path, copy.written_at)
+    {
+        return keep_or_undo(keep_own_db(&evidence.own), &undo, steps).into();
     }
-    stop.then(harmless!("choose only one: writes that are only in the other copies are lost"))
-        .then_one_of(sources.iter().map(|source| choice_of(evidence, source)).collect())
+    steps
+}
+
+/// Returns the steps after which etcd runs with the db of this host.
+fn keep_own_db(own: &OwnMember) -> Change {
+    if own.is_running {
+        return Change::default();
+    }
+    if own.data.is_good() {
+        return advise_start(own);
+    }
+    recover_step(own, "make a new cluster from the db of this host".into())
+}
+
+/// Returns the steps of etcd's own recovery, for data that `recover quorum` cannot keep.
+/// `wal_dir` is etcd's `--wal-dir`.
+pub fn advise_force_new_cluster(evidence: &RepairEvidence, wal_dir: Option<&Path>) -> Change {
+    let setup = OwnSetup { wal_dir: wal_dir.map(Path::to_owned), ..evidence.own.setup.clone() };
+    let others = labels(started_members(evidence));
+    let mut steps = Change::default();
+    if !others.is_empty() {
+        steps = steps.then(harmless!("keep etcd stopped on {}", &others));
+    }
+    if evidence.own.is_running {
+        steps = steps.then(stop_etcd_step(&setup.installation));
+    }
+    steps = steps
+        .then(harmless!("copy the data").by_shell(copy_command(&setup)))
+        .then(Change::new("add --force-new-cluster to the settings of etcd"))
+        .then(setup.installation.stopped().start_advice())
+        .then(Change::new(REMOVE_FORCE_FLAG).only_if("when it serves"));
+    if others.is_empty() {
+        return steps;
+    }
+    steps.then(diagnose_on(others, "get the steps to join the new cluster"))
 }
 
 /// Returns `best`, and the files that the operator may prefer.
@@ -866,8 +914,12 @@ fn choice_of(evidence: &RepairEvidence, source: &RepairSource) -> Change {
         return use_source(evidence, source, describe_source(evidence, source));
     };
     let mut text = format!("restore {}", describe_file(copy));
-    // The step has no command that could name the file.
-    if evidence.own.setup.installation.manual(Restore).is_some() {
+    if let Some(undo) = describe_undo(evidence, &copy.path, copy.written_at)
+        && copy.kind == CopyKind::OldData
+    {
+        text = format!("{undo} (revision {})", format_revision(copy.revision));
+    } else if evidence.own.setup.installation.manual(Restore).is_some() {
+        // The step has no command that could name the file.
         text += &format!(": {}", quoted_path(&copy.path));
     }
     use_source(evidence, source, text)

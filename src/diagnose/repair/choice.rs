@@ -8,7 +8,8 @@
 //!
 //! The first rule that applies decides:
 //! 1. Its disk is not mounted, and it has no quorum, is alone, or has started empty: `Mount`.
-//! 2. Its former data is on this host, and etcd does not use it: `PutBack`. This does not apply if the member
+//! 2. etcd does not use the WAL that a restore has made: `UseRestoredWal`.
+//!    Or its former data is on this host, and etcd does not use it: `PutBack`. This does not apply if the member
 //!    has joined with a new id, if a quorum has removed the old id, or if a file is newer than both dbs.
 //! 3. It has a quorum, and has not lost its data:
 //!    - No other cluster has a quorum: `Nothing`.
@@ -61,7 +62,7 @@ use super::cluster_relation::{
     started_members, voter_count,
 };
 use crate::model::host::repair::{
-    DataCopy, DataOrigin, OwnData, OwnRole, Peer, PreviousDb, RepairEvidence, UnusedData,
+    DataCopy, DataOrigin, OwnData, OwnRole, Peer, PreviousDb, RepairEvidence, RestoredWal, UnusedData,
 };
 use crate::model::keys::revisions::is_emptied;
 use crate::model::membership::MemberRecord;
@@ -85,6 +86,8 @@ pub enum Repair {
     Nothing,
     /// Mount the disk with the data at this path.
     Mount(PathBuf),
+    /// Move the WAL of a restore to etcd's `--wal-dir`.
+    UseRestoredWal(RestoredWal),
     /// Give etcd the data with which it ran before.
     PutBack(UnusedData),
     /// Members that run, with peer ports that this host cannot connect to.
@@ -144,7 +147,7 @@ impl Repair {
     /// Returns whether this host has data that the cluster needs, although the log of etcd may say the
     /// opposite.
     pub const fn has_data_to_save(&self) -> bool {
-        matches!(self, Self::Mount(_) | Self::PutBack(_) | Self::ChooseData { .. })
+        matches!(self, Self::Mount(_) | Self::UseRestoredWal(_) | Self::PutBack(_) | Self::ChooseData { .. })
     }
 }
 
@@ -199,6 +202,9 @@ fn must_wait_for_choice(repair: &Repair, p: &RunningPeer<'_>) -> bool {
 fn first_repair_that_applies(evidence: &RepairEvidence, running: &[RunningPeer<'_>]) -> Repair {
     if let Some(repair) = mount_missing_disk(evidence) {
         return repair;
+    }
+    if let Some(wal) = &evidence.restored_wal {
+        return Repair::UseRestoredWal(wal.clone());
     }
     if let Some(repair) = put_back_unused_data(evidence, running) {
         return repair;

@@ -23,7 +23,8 @@ use crate::advice::change::{Change, harmless};
 use crate::advice::copy_table::CopyRow;
 use crate::advice::next_step::{Means, NextStep, StepId};
 use crate::model::host::repair::{
-    CopyKind, DataCopy, MAX_NAMED_HOLDS, NearbyData, OwnData, PRIVATE_COPY, Peer, PeerState, RepairEvidence,
+    CopyKind, DataCopy, MAX_NAMED_HOLDS, NearbyData, OwnData, OwnSetup, PRIVATE_COPY, Peer, PeerState,
+    RepairEvidence,
 };
 use crate::model::installation::LocalContainer;
 use crate::model::keys::revisions::format_revision;
@@ -314,6 +315,12 @@ const fn may_run_uncompared(peer: &Peer) -> bool {
     }
 }
 
+pub(super) fn copy_command(setup: &OwnSetup) -> String {
+    let sources = setup.data_paths().join(" ");
+    let directory = setup.copy_directory.as_deref().map_or("DIRECTORY".into(), quoted_path);
+    format!("cp -aH {sources} \"$(mktemp -d {directory}/{PRIVATE_COPY}.XXXX)\"")
+}
+
 /// Rule 3: puts the private copy before `next`, if it is needed and not there yet.
 pub fn copy_first(evidence: &RepairEvidence, repair: &Repair, next: NextStep) -> NextStep {
     let has_copy = next.steps().first().is_some_and(|step| step.id == Some(StepId::PrivateCopy));
@@ -321,13 +328,9 @@ pub fn copy_first(evidence: &RepairEvidence, repair: &Repair, next: NextStep) ->
         return next;
     }
     let setup = &evidence.own.setup;
-    let sources = setup.data_paths().join(" ");
-    let (place, directory) = match &setup.copy_directory {
-        Some(directory) => ("", quoted_path(directory)),
-        None => (" to another disk", "DIRECTORY".into()),
-    };
+    let place = if setup.copy_directory.is_some() { "" } else { " to another disk" };
     harmless!("copy its data{place}: it was not compared with the cluster, and the leader can overwrite it")
-        .by_shell(format!("cp -aH {sources} \"$(mktemp -d {directory}/{PRIVATE_COPY}.XXXX)\""))
+        .by_shell(copy_command(setup))
         .with_id(StepId::PrivateCopy)
         .then(harmless!("keep that copy until you know that no key is missing"))
         .then(next)

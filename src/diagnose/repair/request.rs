@@ -9,7 +9,7 @@
 //!    - The disk of the data is not mounted.
 //!    - Left-out voters have a quorum, and are neither apart nor emptied.
 //!    - Left-out voters of the same cluster run, and the quorum can return with them.
-//!    - Only for a recovery: the data of this member is in another directory, it has a quorum with its peers,
+//!    - Only for a recovery: the data or the WAL of this member is in another directory, it has a quorum with its peers,
 //!      or it was removed.
 //! 2. The command is for the member of another host.
 //!
@@ -40,6 +40,7 @@ use super::choice::{Repair, RepairChoice, RepairSource, choose_repair};
 use super::cluster_relation::{ClusterRelation, RunningPeer, has_joined, running_peers, started_members};
 use super::copies::{describe_newer, diagnose_on, labels, stopped_container};
 use super::members::stop_etcd_step;
+use super::restored_data::describe_restored_wal;
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::NextStep;
 use crate::model::host::repair::{OwnRole, Peer, PeerState, RepairEvidence};
@@ -320,6 +321,12 @@ fn describe_better_repair(
         && let Repair::PutBack(unused) = repair
     {
         return Some(sentence!("the data of this member is in {}", unused.path.display().to_string()));
+    }
+    // A recovery would apply the other WAL to the restored db.
+    if request.is_recovery
+        && let Repair::UseRestoredWal(wal) = repair
+    {
+        return Some(sentence!("this member {}", describe_restored_wal(wal)));
     }
     if let Some(reason) = describe_conflicting_quorum(request, repair, peers) {
         return Some(reason);

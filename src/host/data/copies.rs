@@ -5,6 +5,7 @@
 //!    These show one:
 //!    - Its writes differ from those in the db of this host.
 //!    - It was saved with another context, and this host has no db to compare it with.
+//!    - It is from before the restore that has made the db of this host, and has a higher revision.
 //!    - It is older than the last run of etcdtop, and has a higher revision than that run has seen.
 //!    - It was saved after a change of the cluster that the user has not accepted. For a file without
 //!      metadata, this counts only if the db of this host has at least its revision.
@@ -180,6 +181,9 @@ impl ClusterIdentity<'_> {
             && written_at < last_run.at
             && revision > last_run.revision
         {
+            return false;
+        }
+        if self.own.is_restored_after(written_at) && Some(revision) > self.own.data.revision() {
             return false;
         }
         let Some(db) = self.db else { return true };

@@ -6,8 +6,9 @@ use std::time::SystemTime;
 
 use itertools::Itertools;
 
+use super::directory::DataDir;
 use super::full_disk::FullDiskReader;
-use crate::host::files::{entries, has_extension};
+use crate::host::files::{entries, file_name, has_extension};
 use crate::model::host::local_etcd::{DataReport, DbPosition, WalPosition};
 use crate::model::host::repair::PreviousDb;
 use crate::model::membership::MemberRecord;
@@ -75,6 +76,22 @@ impl DataReader {
 
     pub(in crate::host) fn has_damaged_wal(&mut self, directory: &Path) -> bool {
         matches!(self.read_wal(directory), Err(Some(_)))
+    }
+
+    /// Returns the db of the member, or a valid `INDEX.snap.db` with later entries.
+    /// That is a snapshot from the leader. etcd renames it to `db` when it applies it, or at its next start.
+    pub fn newest_database(&mut self, data: &DataDir) -> PathBuf {
+        let db = data.database();
+        let received =
+            entries(&data.member().join("snap")).filter(|file| file_name(file).ends_with(".snap.db"));
+        // The names have the index in 16 hex digits.
+        let Some(newest) = received.max() else { return db };
+        let applied = |file: &Path| applied_index(&Snapshot::open(file).ok()?);
+        let is_newer = applied(&newest) > applied(&db);
+        if is_newer && !data.is_database_open().unwrap_or(true) && self.read_db(&newest).is_ok() {
+            return newest;
+        }
+        db
     }
 
     /// Verifies the whole db and the WAL. A file that cannot be read has no position and no damage.

@@ -7,6 +7,7 @@
 //!    If the db lists only other members, it was removed.
 //! 2. **Its data** is good with a valid db and a valid WAL. With a valid db alone, it is `DbOnly`.
 //!    So is a copied disk, and a db whose WAL etcd has started again.
+//!    After a restore, its WAL is the restored one, also if `--wal-dir` has another (`restored_wal.rs`).
 //! 3. **The memory** of earlier runs counts unless the cluster id differs.
 //!    It also counts if the revision is now less than half, and no restore has caused that.
 //!    It never counts between a reset of k3s or RKE2 and the next start.
@@ -30,6 +31,7 @@ use super::copies::{
 use super::directory::{DataDir, wal_files};
 use super::mounts::missing_disk;
 use super::reader::DataReader;
+use super::restored_wal::find_restored_wal;
 use super::unused::{
     DirectoryStamp, has_unique_writes, members_before_reset, nearby_data, other_member_directories,
     renamed_databases,
@@ -90,7 +92,14 @@ pub fn read_repair_evidence(
     memory: &RememberedState,
     reader: &mut DataReader,
 ) -> RepairEvidence {
-    let db = Snapshot::open(&files.data.database()).ok();
+    let missing_disk = missing_disk(host, &files.data.path).or_else(|| missing_disk(host, files.wal));
+    let restored_wal = find_restored_wal(files.data, files.wal, reader);
+    let files = match &restored_wal {
+        // The report is about the other WAL.
+        Some(restored) => MemberFiles { wal: &restored.path, report: None, ..files },
+        None => files,
+    };
+    let db = Snapshot::open(&reader.newest_database(files.data)).ok();
     let members = db.as_ref().and_then(|db| stored_members(db).ok()).unwrap_or_default();
     let own = read_own_member(files, db.as_ref(), &members);
     let after_change = revision_after_change(memory, files.data, &own);
@@ -102,7 +111,8 @@ pub fn read_repair_evidence(
         is_member_list_unknown: members.is_empty() && remembered.is_none(),
         containers: files.setup.map(|setup| setup.containers.clone()).unwrap_or_default(),
         has_cluster_changed: memory.changed_at.is_some(),
-        missing_disk: missing_disk(host, &files.data.path).or_else(|| missing_disk(host, files.wal)),
+        missing_disk,
+        restored_wal: restored_wal.clone(),
         ..RepairEvidence::default()
     };
     if let Some(record) = remembered {
@@ -255,6 +265,7 @@ impl EvidenceSources<'_> {
             original_path: Some(data.member()),
             member_id: report.wal?.member_id,
             revision: report.db?.revision,
+            written_at: modified_at(&member.join("snap/db"))?,
         };
         if member.ends_with("member")
             && let Some(data_dir) = member.parent()
@@ -480,6 +491,7 @@ fn read_own_member(files: MemberFiles<'_>, db: Option<&Snapshot>, members: &[Mem
     own.data = read_data_state(files, usable_db, &identity);
     own.is_db_absent = is_absent(&files.data.database());
     own.written_at = modified_at(&files.data.database());
+    own.restored_at = files.data.etcdutl_ran_at();
     own.is_running = files.data.is_database_open().unwrap_or(false);
     own.setup = read_setup(files);
     if let Some(report) = files.report {

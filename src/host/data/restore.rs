@@ -38,7 +38,7 @@ use rustix::fs::{FlockOperation, XattrFlags, flock, getxattr, lsetxattr};
 
 use super::directory::{DataDir, has_locks, is_locked, is_wal_in_use, wal_files};
 use crate::host::files::{
-    HostFiles, entries, is_same_file, modified_at, move_durably, read_end, sync_parent,
+    HostFiles, entries, file_name, is_same_file, modified_at, move_durably, read_end, sync_parent,
 };
 use crate::host::process::procfs::{HostProcess, OpenFile};
 use crate::host::process::trust::HostTrust;
@@ -76,6 +76,14 @@ impl DataDir {
 
     pub(crate) fn restored_at(&self) -> Option<jiff::Timestamp> {
         modified_at(&self.path.join(MARKER))
+    }
+
+    /// Returns when a restore has made the data, also one without etcdtop.
+    /// Only etcdutl writes a raft snapshot of term 1. etcd removes it after five of its own.
+    pub(crate) fn etcdutl_ran_at(&self) -> Option<jiff::Timestamp> {
+        let mut files = entries(&self.member().join("snap"));
+        let first = files.find(|file| file_name(file).starts_with("0000000000000001-"))?;
+        modified_at(&first)
     }
 
     /// Returns `restore-ID/`, which may not exist.
@@ -133,7 +141,14 @@ impl DataDir {
     /// Returns the member that the data of this restore was made for, or `None` if the data is not where its
     /// stage says.
     pub fn restored_name(&self, id: &str) -> Option<String> {
-        marked_name(&self.restore_directory(id).join("new"), id).or_else(|| marked_name(&self.path, id))
+        marked_name(&self.restored_data(id)?.path, id)
+    }
+
+    /// Returns the directory that has the `member` of this restore now.
+    pub fn restored_data(&self, id: &str) -> Option<Self> {
+        let places = [self.restore_directory(id).join("new"), self.path.clone()];
+        let path = places.into_iter().find(|path| marked_name(path, id).is_some())?;
+        Some(Self { path })
     }
 
     /// The new data gets the owner of the old data, or of the nearest directory that exists.

@@ -259,7 +259,8 @@ impl Inspection<'_> {
         let is_stopped = etcd.log.as_ref().is_some_and(|log| log.is_stopped);
         // A clean stop leaves a whole db. But a running etcd never reads its WAL, so it misses damage there.
         if !self.has_started && (!is_stopped || reader.has_damaged_wal(wal)) {
-            etcd.storage.report = Some(reader.read(&db, wal));
+            let newest = reader.newest_database(data);
+            etcd.storage.report = Some(reader.read(&newest, wal));
         }
     }
 
@@ -369,7 +370,9 @@ pub fn inspect_files(data_dir: Option<&Path>, wal_dir: Option<&Path>) -> io::Res
                 Some(path) => path.to_owned(),
                 None => data.wal(),
             };
-            etcd.storage.report = Some(DataReader::default().read(&data.database(), &wal));
+            let mut reader = DataReader::default();
+            let newest = reader.newest_database(&data);
+            etcd.storage.report = Some(reader.read(&newest, &wal));
         }
         etcd.storage.data_dir = Some(data.path);
     }

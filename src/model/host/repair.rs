@@ -48,6 +48,7 @@ pub struct RepairEvidence {
     /// Some writes of the newest copy of the data on this host, the newest first.
     pub writes: Vec<WriteSample>,
     pub unused_data: Option<UnusedData>,
+    pub restored_wal: Option<RestoredWal>,
     /// Empty unless the data of this member is missing. The highest revision is first.
     pub nearby_data: Vec<NearbyData>,
     /// The highest revision of this cluster that an earlier run has seen.
@@ -76,6 +77,24 @@ pub struct UnusedData {
     pub original_path: Option<PathBuf>,
     pub member_id: MemberId,
     pub revision: Revision,
+    pub written_at: Timestamp,
+}
+
+/// The WAL that a restore has written below the data directory, although etcd has a `--wal-dir`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RestoredWal {
+    pub path: PathBuf,
+    pub wal_dir: PathBuf,
+    pub contents: WalDirContents,
+}
+
+/// What `--wal-dir` has in the place of a [`RestoredWal`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WalDirContents {
+    /// The directory does not exist.
+    Missing,
+    Empty,
+    OtherWal,
 }
 
 /// A data directory beside that of the settings, or one level below it. It can be of any cluster.
@@ -118,6 +137,8 @@ pub struct OwnMember {
     pub previous_db: Option<PreviousDb>,
     pub is_db_absent: bool,
     pub origin: DataOrigin,
+    /// The time at which etcdutl has made the data, with or without etcdtop.
+    pub restored_at: Option<Timestamp>,
     /// Whether a reset of k3s or RKE2 has left its former data on this host, however long ago.
     pub was_reset: bool,
     /// Whether it runs as a voter and has a leader.
@@ -169,6 +190,11 @@ impl OwnMember {
     /// Returns whether a restore, a reset or `recover quorum` has made its data.
     pub const fn is_restored(&self) -> bool {
         matches!(self.origin, DataOrigin::Restore | DataOrigin::Reset)
+    }
+
+    /// Returns whether its db is valid, and comes from a restore after that time.
+    pub fn is_restored_after(&self, time: Timestamp) -> bool {
+        self.data.revision().is_some() && self.restored_at > Some(time)
     }
 
     /// Returns the entry of this host in a member list. Members of two clusters can have the same id.

@@ -11,7 +11,9 @@ use super::wrong_data::roll_back;
 use super::{objections, require, visible_hosts, worlds_up_to};
 use crate::advice::next_step::NextStep;
 use crate::diagnose::repair::{Repair, advise, alternatives, choose_repair};
-use crate::model::host::repair::{OwnData, PeerState, PreviousDb, RepairEvidence, UnreadCopy, UnusedData};
+use crate::model::host::repair::{
+    OwnData, PeerState, PreviousDb, RepairEvidence, RestoredWal, UnreadCopy, UnusedData, WalDirContents,
+};
 use crate::model::{ConnectionFlags, MemberId, Revision, UntrustedText};
 
 const ARCHIVE: &str = "/backup/night.tgz";
@@ -29,6 +31,7 @@ enum Variant {
     NoMemberList,
     DiskMissing,
     DataMoved,
+    WalNotMoved,
     CompleteWal,
     TornTransaction,
     /// The others list the first host as a new member.
@@ -61,8 +64,17 @@ fn observe(world: &mut World, variant: Variant) -> RepairEvidence {
         }
         Variant::DataMoved if own.data == OwnData::Missing => {
             let (member_id, revision) = (MemberId(OLD_CLUSTER * 10), Revision(NEWEST));
-            evidence.unused_data =
-                Some(UnusedData { path: "/old".into(), original_path: None, member_id, revision });
+            evidence.unused_data = Some(UnusedData {
+                path: "/old".into(),
+                original_path: None,
+                member_id,
+                revision,
+                written_at: evidence.read_at,
+            });
+        }
+        Variant::WalNotMoved if own.is_restored() && !own.is_running => {
+            let (path, wal_dir) = ("/data/member/wal".into(), "/wal".into());
+            evidence.restored_wal = Some(RestoredWal { path, wal_dir, contents: WalDirContents::OtherWal });
         }
         Variant::CompleteWal => own.can_rebuild_db = own.data == OwnData::Damaged,
         Variant::TornTransaction if own.data == OwnData::Damaged => {
