@@ -58,6 +58,8 @@ pub use wal::put::{PutCondition, WalPut};
 pub use wal::raft_log::{RaftEntry, RaftLog};
 pub use wal::records::WalError;
 pub use wal::tail::WalTail;
+pub use wal::v2_keys::{V2Keys, read_v2_keys};
+pub use wal::writes::{DeletedRange, WalWrite, WriteKind, read_writes};
 pub use wal::{has_v2_entries_to_replay, read_damaged_wal, read_wal, read_wal_ids};
 
 #[cfg(test)]

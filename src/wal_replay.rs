@@ -64,12 +64,13 @@ pub enum WalReplayError {
     Damaged(Damage),
 }
 
-/// Returns a verified copy of `db` that also has the entries of `wal` after `applied`.
+/// Returns a verified copy of `db` that also has the entries of `wal` after `applied`, except `skipped`.
 /// The copy has no name on the disk, so nothing is left when this process ends.
 pub async fn replay_wal(
     db: &Snapshot,
     wal: &Path,
     applied: RaftIndex,
+    skipped: &[RaftIndex],
     binaries: Binaries,
     etcdutl: &Path,
 ) -> Result<(Snapshot, SnapshotStatus), WalReplayError> {
@@ -92,7 +93,7 @@ pub async fn replay_wal(
     let members = stored_members(&Snapshot::open(&data.database())?).map_err(WalReplayError::Damaged)?;
     let other = members.iter().find(|m| m.name.raw() != own.name);
     let other = other.ok_or_else(|| io::Error::other("etcdutl has stored no members"))?;
-    append_writes(wal, applied, &data.wal(), other.id)?;
+    append_writes(wal, applied, skipped, &data.wal(), other.id)?;
 
     cluster.restart(0)?;
     let deadline = Instant::now() + READY_TIMEOUT + db.size().max_work_time();

@@ -6,6 +6,8 @@ pub(super) mod raft_log;
 pub(super) mod records;
 mod request;
 pub(super) mod tail;
+pub(super) mod v2_keys;
+pub(super) mod writes;
 
 use std::io;
 use std::path::Path;
@@ -18,7 +20,7 @@ use records::{
     EntryHeader, NORMAL_ENTRY, WalCursor, WalError, WalFileReader, WalRecord, WalSnapshot,
     visit_intact_records, wal_paths,
 };
-use request::can_change_data;
+use request::{can_change_data, v2_request};
 
 /// Reads all `*.wal` files of a directory, and returns `None` if it has none.
 /// An incomplete last write is no error, because etcd removes it when it starts.
@@ -115,8 +117,7 @@ impl WalReader {
     fn add_entry(&mut self, header: EntryHeader, data: &[u8]) {
         let EntryHeader { kind, term, index } = header;
         let request = find_bytes(data, 4).unwrap_or_default();
-        // Field 2 is the method of a v2 request, or a v2 request inside an `InternalRaftRequest`.
-        if kind == NORMAL_ENTRY && find_bytes(request, 2).is_some() {
+        if kind == NORMAL_ENTRY && v2_request(request).is_some() {
             self.last_v2_entry = index;
         }
         let term = Term(term);
@@ -241,7 +242,7 @@ mod tests {
         let append = |applied| {
             let start = encoder()(HARD_STATE, &[varint_field(1, 1), varint_field(3, 3)]);
             fs::write(target.path().join("0.wal"), start).unwrap();
-            append::append_writes(source.path(), RaftIndex(applied), target.path(), MemberId(9))
+            append::append_writes(source.path(), RaftIndex(applied), &[], target.path(), MemberId(9))
         };
         assert!(append(3).is_err(), "entry 4 is missing");
         append(5).unwrap();
@@ -252,6 +253,25 @@ mod tests {
             let found = tail.log.entry(RaftIndex(index)).unwrap().request.unwrap();
             assert_eq!(found.raw(), request::describe_entry(NORMAL_ENTRY, &request));
         }
+    }
+
+    #[test]
+    fn writes_that_a_later_leader_has_replaced_are_not_listed() {
+        let (mut frame, directory) = (encoder(), tempfile::tempdir().unwrap());
+        let mut put = |term, index, key| {
+            let request = [bytes_field(4, bytes_field(1, key)), bytes_field(100, "")].concat();
+            frame(ENTRY, &[varint_field(2, term), varint_field(3, index), bytes_field(4, request)])
+        };
+        let records =
+            [put(2, 5, "applied"), put(2, 6, "a"), put(2, 7, "old"), put(2, 8, "old"), put(3, 7, "b")];
+        let keys = |records: &[Vec<u8>]| {
+            fs::write(directory.path().join("0.wal"), records.concat()).unwrap();
+            let writes = writes::read_writes(directory.path(), RaftIndex(5)).unwrap();
+            writes.into_iter().map(|(index, write)| (index.0, write.key)).collect::<Vec<_>>()
+        };
+        assert_eq!(keys(&records), [(6, b"a".to_vec()), (7, b"b".to_vec())]);
+        let snapshot = frame(records::SNAPSHOT, &[varint_field(1, 5), varint_field(2, 4)]);
+        assert_eq!(keys(&[records.concat(), snapshot]), []);
     }
 
     #[test]

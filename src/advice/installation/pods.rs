@@ -69,7 +69,7 @@ pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
             Code(
                 "etcdutl snapshot restore /data/snapshot.db --data-dir=/data/restored --name={name} \
                  --initial-advertise-peer-urls={peer_urls} --initial-cluster={members} \
-                 --bump-revision={bump} --mark-compacted",
+                 --bump-revision={bump} --mark-compacted={compacted}",
             ),
             Text("An etcdutl before 3.5.10 lacks the last two flags. Then remove them from all lines."),
             Text(
@@ -85,7 +85,7 @@ pub(super) const STATEFUL_SET: InstallationRow = InstallationRow {
                  there.",
             ),
             Text("Give the files to the user of etcd. Delete your own pods, and set the replicas back."),
-            Text("If you have removed the two flags, restart all clients that watch keys."),
+            Text("If --bump-revision was 0 or is removed, restart all clients that watch keys."),
         ],
     },
     renew_certificates: || Change::new("renew the certificate in the Secret that the pods mount"),

@@ -51,6 +51,9 @@ pub struct ReplayedWal {
     /// The raft index of the last write in the WAL.
     pub last_write: u64,
     pub entries: u64,
+    /// The deletes of ranges that the user has left out. They are not in `entries`.
+    #[serde(default)]
+    pub skipped: u64,
     /// The revision after the replay, before it is raised.
     pub revision: Revision,
     /// The cluster is known to have committed the writes up to this revision.

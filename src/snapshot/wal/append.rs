@@ -56,13 +56,14 @@ struct ConfChange {
 /// The removal of the member `removed` follows them, and all of them are committed.
 ///
 /// That includes entries above the commit index of `source`. etcd stores that index only with the next
-/// entry, so the last acknowledged writes are above it.
+/// entry, so the last acknowledged writes are above it. The `skipped` entries become empty.
 ///
 /// # Errors
 /// Also fails if `source` lacks one of these entries.
 pub fn append_writes(
     source: &Path,
     applied: RaftIndex,
+    skipped: &[RaftIndex],
     target: &Path,
     removed: MemberId,
 ) -> Result<(), WalError> {
@@ -84,7 +85,9 @@ pub fn append_writes(
                     // In both files, an entry replaces earlier ones with the same or a higher index.
                     count = number;
                     last_term = header.term;
-                    if number > 0 {
+                    if skipped.contains(&RaftIndex(header.index)) {
+                        writer.write_entry(number, NORMAL_ENTRY, &[])?;
+                    } else if number > 0 {
                         writer.write_entry(number, NORMAL_ENTRY, request_to_apply(header.kind, entry))?;
                     }
                 }

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use itertools::Itertools;
 use prost::Message;
 
+use crate::model::RaftIndex;
 use crate::os::files;
 use crate::protobuf::{WireValue, fields, find_bytes};
 
@@ -179,6 +180,49 @@ pub(super) fn visit_intact_records(path: &Path, mut visit: impl FnMut(&WalRecord
         previous_checksum = u32::try_from(checksum).unwrap_or_default();
     }
     Ok(())
+}
+
+/// The result of [`read_requests`].
+pub(super) struct WalRequests<T> {
+    pub requests: Vec<(RaftIndex, T)>,
+    /// The highest commit index that the WAL has stored.
+    pub committed: u64,
+}
+
+impl<T> Default for WalRequests<T> {
+    fn default() -> Self {
+        Self { requests: Vec::new(), committed: 0 }
+    }
+}
+
+/// Returns what `read` makes of the intact requests after the entry `start`.
+/// Entries that a later leader has replaced are left out.
+pub(super) fn read_requests<T>(
+    directory: &Path,
+    start: RaftIndex,
+    read: fn(&[u8]) -> Option<T>,
+) -> io::Result<WalRequests<T>> {
+    let mut log = WalRequests::default();
+    let mut last_term = 0;
+    for path in wal_paths(directory)? {
+        visit_intact_records(&path, |record| match *record {
+            WalRecord::Entry(EntryHeader { kind, term, index }, entry) => {
+                last_term = term;
+                log.requests.truncate(log.requests.partition_point(|(earlier, _)| earlier.0 < index));
+                if kind == NORMAL_ENTRY
+                    && index > start.0
+                    && let Some(request) = read(find_bytes(entry, 4).unwrap_or_default())
+                {
+                    log.requests.push((RaftIndex(index), request));
+                }
+            }
+            WalRecord::HardState(state) => log.committed = log.committed.max(state.commit),
+            // A snapshot from a new leader replaces the whole log.
+            WalRecord::Snapshot(snapshot) if snapshot.term > last_term => log.requests.clear(),
+            _ => {}
+        })?;
+    }
+    Ok(log)
 }
 
 /// Returns the record and its checksum.

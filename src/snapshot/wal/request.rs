@@ -50,11 +50,11 @@ pub(super) fn describe_entry(kind: u64, data: &[u8]) -> String {
 
 fn describe_request(request: &[u8]) -> Option<String> {
     const HEADER: u64 = 100;
+    if let Some(request) = v2_request(request) {
+        return Some(describe_v2(request));
+    }
     let (number, body) = messages(request).find(|(number, _)| *number != HEADER)?;
     Some(match number {
-        // The field is a whole v2 request, or the method of one.
-        2 if body.iter().all(u8::is_ascii_uppercase) => describe_v2(request),
-        2 => describe_v2(body),
         3 => format!("get {}", key_range(body)),
         4 => describe_put(body),
         5 => format!("del {}", key_range(body)),
@@ -65,6 +65,13 @@ fn describe_request(request: &[u8]) -> Option<String> {
         10 => describe_alarm(body),
         _ => NAMES.iter().find(|(known, _)| *known == number)?.1.into(),
     })
+}
+
+/// Returns the `etcdserverpb.Request` of the v2 API, which is the entry itself or its field 2.
+pub(super) fn v2_request(entry: &[u8]) -> Option<&[u8]> {
+    let field = find_bytes(entry, 2)?;
+    let is_method = field.iter().all(u8::is_ascii_uppercase);
+    Some(if is_method { entry } else { field })
 }
 
 fn describe_put(put: &[u8]) -> String {

@@ -7,8 +7,12 @@ mod manifests;
 mod new_data;
 mod old_data;
 mod power_cut;
+mod received_snapshot;
+mod recovery;
 mod refusals;
 mod single_member;
+mod uncommitted;
+mod v2_keys;
 mod watchers;
 
 use std::fs;
@@ -72,11 +76,14 @@ impl RestoreHost {
         install(&self.path("script"), &self.path("bin/etcdutl"));
     }
 
-    /// `@` in `flags` is the directory of the host.
     fn with_command<T>(&self, flags: &str, run: impl FnOnce(&[&str], &[(&str, &str)]) -> T) -> T {
+        self.with_arguments(&format!("snapshot restore @/prod.db --manifest-dir=@/manifests {flags}"), run)
+    }
+
+    /// `@` in `arguments` is the directory of the host.
+    fn with_arguments<T>(&self, arguments: &str, run: impl FnOnce(&[&str], &[(&str, &str)]) -> T) -> T {
         let (directory, bin) = (self.0.path().to_str().unwrap(), self.path("bin"));
-        let line =
-            format!("snapshot restore @/prod.db --manifest-dir=@/manifests {flags}").replace('@', directory);
+        let line = arguments.replace('@', directory);
         let args: Vec<_> = line.split_whitespace().collect();
         run(&args, &[("PATH", bin.to_str().unwrap()), ("ETCDTOP_CACHE", directory)])
     }

@@ -21,7 +21,9 @@ use crate::config::{Settings, load, load_for_pods};
 use crate::host::binaries::cache_directory;
 use crate::host::data::restore::resolve;
 use crate::host::static_pods::StaticPods;
-use crate::ops::operations::restore::{GuidedRequest, MemberRestore, PastedFlags, RestoreId, RestoreRequest};
+use crate::ops::operations::restore::{
+    GuidedRequest, MemberRestore, PastedFlags, RecoveryFlags, RestoreId, RestoreRequest,
+};
 use crate::os::require_linux;
 use crate::poll::peer_check::PeerCheckOptions;
 use method::RestoreMethod;
@@ -59,9 +61,6 @@ pub struct MemberRestoreArgs {
     /// A flag of etcdutl: the plan says why it is not used
     #[arg(long, hide = true)]
     initial_cluster_token: Option<String>,
-    /// A flag of etcdutl: the restore must raise the revision by at least this number
-    #[arg(long, hide = true, value_parser = clap::value_parser!(i64).range(1..))]
-    bump_revision: Option<i64>,
     /// A flag of etcdutl: a restore that raises the revision always does this
     #[arg(long, hide = true, requires = "bump_revision")]
     mark_compacted: bool,
@@ -80,7 +79,7 @@ impl MemberRestoreArgs {
             ("--initial-cluster", !self.initial_cluster.is_empty()),
             ("--initial-advertise-peer-urls", !self.initial_advertise_peer_urls.is_empty()),
             ("--initial-cluster-token", self.initial_cluster_token.is_some()),
-            ("--bump-revision", self.bump_revision.is_some()),
+            ("--bump-revision", self.run.bump_revision > Some(0)),
             ("--raw", self.raw),
             ("--skip-hash-check", self.skip_hash_check == Some(true)),
             ("--name", self.name.is_some()),
@@ -93,6 +92,11 @@ impl MemberRestoreArgs {
 }
 
 pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestoreArgs) -> Result<Exit> {
+    if args.mark_compacted && args.run.keeps_revision() {
+        return Err(usage_error!(
+            "--mark-compacted needs a higher revision: remove it, or --bump-revision 0"
+        ));
+    }
     // The restore needs no cluster, so it must also work if these settings are wrong.
     let mut all = load(&inputs(global)).ok();
     if global.plugin.is_active {
@@ -104,7 +108,12 @@ pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestore
             return run_async(method::refuse(settings, &args.run, &recovery));
         }
         Some(RestoreMethod::Guided(installation, guide)) => {
-            let request = GuidedRequest { installation: *installation, guide, file: resolve(&args.file) };
+            let request = GuidedRequest {
+                installation: *installation,
+                guide,
+                file: resolve(&args.file),
+                keeps_revision: args.run.keeps_revision(),
+            };
             if let Some(flag) = args.unguided_flag() {
                 let name = request.installation.row().name;
                 return Err(usage_error!(
@@ -135,7 +144,7 @@ pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestore
         pasted: PastedFlags {
             peer_urls: args.initial_advertise_peer_urls.clone(),
             has_token: args.initial_cluster_token.is_some(),
-            bump: args.bump_revision.unwrap_or(0),
+            bump: args.run.bump_revision.unwrap_or(0),
         },
         name: args.name.clone(),
         data_dir: args.data_dir.clone(),
@@ -147,7 +156,8 @@ pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestore
         etcdutl: args.run.etcdutl.clone(),
         cache: cache_directory(),
         survivor: None,
-        accepts_wal_loss: false,
+        recovery: RecoveryFlags::default(),
+        keeps_revision: args.run.keeps_revision(),
         installation: all.as_ref().unwrap_or(settings).chosen_installation(),
         connection: all.as_ref().map(|all| all.connection_flags(&all.endpoints.value)).unwrap_or_default(),
         peer_check: PeerCheckOptions::new(all.as_ref().unwrap_or(settings)),

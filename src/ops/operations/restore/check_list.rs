@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::advice::change::harmless;
+use crate::advice::change::{Change, harmless};
 use crate::advice::copy_table::CopyRow;
 use crate::advice::next_step::NextStep;
 use crate::diagnose::repair::{Objection, ObjectionKind};
@@ -23,6 +23,8 @@ pub struct RestoreChecks {
     /// The kind of the objection that blocks the restore.
     pub(super) objection: Option<ObjectionKind>,
     pub(super) has_quorum_warning: bool,
+    /// Whether only the choice about uncommitted deletes blocks the recovery.
+    pub(super) needs_only_choice: bool,
     pub(super) old_cluster: OldClusterAdvice,
     /// The checks whose steps stop etcd, or need it stopped. See `stop_checks.rs`.
     pub(super) postponed: Vec<PreflightCheck>,
@@ -39,6 +41,8 @@ pub(super) struct OldClusterAdvice {
     pub(super) stop: NextStep,
     /// Its members that the new cluster does not have.
     pub(super) left_out: Sentence,
+    /// The steps that make a new cluster with etcd's `--force-new-cluster`.
+    pub(super) force_new_cluster: Change,
 }
 
 impl RestoreChecks {
@@ -67,6 +71,11 @@ impl RestoreChecks {
     /// Returns whether a check blocks until the user has stopped etcd.
     pub(super) fn needs_stop(&self) -> bool {
         self.postponed.iter().any(|check| check.result == CheckResult::Block)
+    }
+
+    /// Returns whether a check blocks, now or after the others have passed.
+    pub(super) fn has_block(&self) -> bool {
+        self.first(CheckResult::Block).is_some() || self.needs_stop()
     }
 
     /// Adds a check that has not passed, with its `next` step.

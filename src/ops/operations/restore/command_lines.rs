@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use super::request::RecoveryFlags;
 use super::target::{MemberRestore, format_members};
 use crate::advice::change::Change;
 use crate::advice::next_step::NextStep;
@@ -34,20 +35,36 @@ impl MemberRestore {
     }
 
     /// Returns the arguments that continue this recovery.
-    pub(super) fn recovery_arguments(&self, accepts_wal_loss: bool) -> String {
+    pub(super) fn recovery_arguments(&self, flags: RecoveryFlags) -> String {
         let mut words = vec![format!("recover quorum --data-dir={}", quoted_path(&self.data.path))];
         if let Some(wal) = &self.request.wal_dir {
             words.push(format!("--wal-dir={}", quoted_path(&resolve(wal))));
         }
-        if accepts_wal_loss {
-            words.push("--accept-wal-loss".into());
-        }
+        words.extend(self.decisions(flags));
         words.join(" ")
     }
 
-    /// Returns the arguments of this recovery, with the flag that gives up the WAL.
-    pub(super) fn arguments_without_wal(&self) -> String {
-        let mut words = vec![self.recovery_arguments(true), format!("--name={}", shell_quoted(&self.name))];
+    /// Returns the flags with which the user has decided what the new data lacks.
+    fn decisions(&self, flags: RecoveryFlags) -> Vec<String> {
+        let mut words = Vec::new();
+        if flags.accepts_wal_loss {
+            words.push("--accept-wal-loss".into());
+        }
+        if flags.skips_v2_keys {
+            words.push("--skip-v2-keys".into());
+        }
+        if let Some(choice) = flags.uncommitted_deletes {
+            words.push(format!("--uncommitted-deletes={choice}"));
+        }
+        if self.request.keeps_revision {
+            words.push("--bump-revision=0".into());
+        }
+        words
+    }
+
+    /// Returns all arguments of this recovery, with other `flags`.
+    pub(super) fn arguments_with(&self, flags: RecoveryFlags) -> String {
+        let mut words = vec![self.recovery_arguments(flags), format!("--name={}", shell_quoted(&self.name))];
         if self.request.pods.running != Path::new(MANIFEST_DIRECTORY) {
             words.push(format!("--manifest-dir={}", quoted_path(&self.request.pods.running)));
         }
@@ -110,6 +127,7 @@ impl MemberRestore {
         if self.request.is_raw {
             words.push("--raw".into());
         }
+        words.extend(self.decisions(self.request.recovery));
         words.join(" ")
     }
 
@@ -150,9 +168,7 @@ impl MemberRestore {
         if let Some(id) = &request.restore_id {
             words.push(format!("--restore-id={id}"));
         }
-        if request.accepts_wal_loss {
-            words.push("--accept-wal-loss".into());
-        }
+        words.extend(self.decisions(request.recovery));
         if request.is_raw && !request.is_recovery() {
             words.push("--raw".into());
         }

@@ -192,7 +192,7 @@ fn start_entry(restore: &MemberRestore) -> RestoreEntry {
         at: Timestamp::now(),
         by: current_user(&env),
         arguments: if restore.request.is_recovery() {
-            restore.recovery_arguments(restore.request.accepts_wal_loss)
+            restore.recovery_arguments(restore.request.recovery)
         } else {
             restore.arguments_for(&restore.name)
         },

@@ -15,12 +15,13 @@ use jiff::Timestamp;
 
 use super::check_list::RestoreChecks;
 use super::expected_cluster::ExpectedCluster;
-use super::report::{RestoreNotes, RestoreReport};
-use super::request::bump_at;
+use super::report::{RestoreNotes, RestoreReport, describe_start};
+use super::request::{KUBERNETES_NEEDS_BUMP, bump_at};
 use crate::advice::change::{Change, harmless};
 use crate::advice::copy_table::CopyRow;
 use crate::advice::guide::GuideLine;
 use crate::advice::installation::Guide;
+use crate::advice::next_step::NextStep;
 use crate::diagnose::repair::TO_ROLL_BACK;
 use crate::model::installation::Installation;
 use crate::model::keys::revisions::format_revision;
@@ -31,8 +32,8 @@ use crate::ops::plan::PreflightCheck;
 use crate::ops::plan::conditions::Refusal;
 use crate::os::PathRule;
 use crate::snapshot::{
-    RestoredState, Snapshot, SnapshotError, SnapshotMetadata, VerifyDepth, applied_index,
-    check_trailer_and_metadata, is_compressed, sample_writes, stored_members, verify_file,
+    Platform, RestoredState, Snapshot, SnapshotError, SnapshotMetadata, VerifyDepth, applied_index,
+    check_trailer_and_metadata, inspect, is_compressed, sample_writes, stored_members, verify_file,
 };
 
 /// The installation, and the data for its new cluster.
@@ -40,6 +41,8 @@ pub struct GuidedRequest {
     pub installation: Installation,
     pub guide: Guide,
     pub file: PathBuf,
+    /// `--bump-revision 0`.
+    pub keeps_revision: bool,
 }
 
 /// A checked request.
@@ -49,6 +52,9 @@ pub struct GuidedRecovery {
     request: GuidedRequest,
     /// The members of the old cluster, or else those in the snapshot.
     members: Vec<MemberRecord>,
+    platform: Platform,
+    /// The value of etcdutl's `--bump-revision`.
+    bump: i64,
 }
 
 impl GuidedRecovery {
@@ -61,6 +67,8 @@ impl GuidedRecovery {
             expected: ExpectedCluster::new(evidence),
             request,
             members,
+            platform: Platform::Other,
+            bump: 0,
         };
         let urls = evidence.members.iter().flat_map(|m| &m.peer_urls).cloned().collect_vec();
         recovery.check_backup(&recovery.request.file.clone(), &urls);
@@ -122,8 +130,13 @@ impl GuidedRecovery {
             Revision(0) => "the data".into(),
             revision => format!("revision {}", format_revision(revision)),
         };
+        let mut loss = vec![format!("Kept: {kept} of {source}."), "Lost: all later writes.".into()];
+        if self.expected.revision.0 > 0 {
+            let start = Revision(self.expected.revision.0.saturating_add(self.bump));
+            loss.push(describe_start(start, self.bump > 0, self.platform));
+        }
         let notes = RestoreNotes {
-            loss: vec![format!("Kept: {kept} of {source}."), "Lost: all later writes.".into()],
+            loss,
             remarks: vec![format!(
                 "You run the steps for {}. etcdtop changes no file, and checks the result.",
                 installation.row().name
@@ -136,25 +149,31 @@ impl GuidedRecovery {
 
     /// Returns the steps for the user. They must not be shown if a check blocks.
     pub fn guide(&self) -> Vec<GuideLine> {
-        let GuidedRequest { installation, guide, file } = &self.request;
+        let GuidedRequest { installation, guide, file, .. } = &self.request;
         let started = self.members.iter().filter(|m| !m.name.is_empty()).collect_vec();
         let members = started
             .iter()
             .flat_map(|m| m.peer_urls.iter().map(move |url| format!("{}={url}", m.name)))
             .join(",");
-        let bump = bump_at(Timestamp::now().as_millisecond(), self.expected.revision).to_string();
+        let bump = self.bump.to_string();
+        let compacted = if self.bump > 0 { "true" } else { "false" };
         let mut lines = Vec::new();
         for line in *guide {
             if !line.has_placeholder("{name}") || started.is_empty() {
-                lines.push(
-                    installation.fill_line(line, &[("file", &file.to_string_lossy()), ("bump", &bump)]),
-                );
+                let file = file.to_string_lossy();
+                let values = [("file", &*file), ("bump", &bump), ("compacted", compacted)];
+                lines.push(installation.fill_line(line, &values));
                 continue;
             }
             for m in &started {
                 let urls = m.peer_urls.iter().join(",");
-                let values =
-                    [("name", m.name.raw()), ("peer_urls", &urls), ("members", &members), ("bump", &bump)];
+                let values = [
+                    ("name", m.name.raw()),
+                    ("peer_urls", &urls),
+                    ("members", &members),
+                    ("bump", &bump),
+                    ("compacted", compacted),
+                ];
                 lines.push(installation.fill_line(line, &values));
             }
         }
@@ -183,6 +202,7 @@ impl GuidedRecovery {
         self.checks.pass("the snapshot is verified");
         self.check_format(&snapshot);
         self.expected.revision = report.status.revision;
+        self.choose_bump(&snapshot);
         self.expected.snapshot_index = applied_index(&snapshot);
         self.expected.writes = sample_writes(&snapshot);
 
@@ -201,6 +221,17 @@ impl GuidedRecovery {
             );
         }
         Ok(())
+    }
+
+    fn choose_bump(&mut self, snapshot: &Snapshot) {
+        self.platform = Platform::from_contents(&inspect(snapshot).unwrap_or_default());
+        if self.request.keeps_revision && self.platform == Platform::Other {
+            return;
+        }
+        if self.request.keeps_revision {
+            self.checks.block(KUBERNETES_NEEDS_BUMP, NextStep::default());
+        }
+        self.bump = bump_at(Timestamp::now().as_millisecond(), self.expected.revision);
     }
 
     /// etcdutl would refuse the file only after all members are stopped.

@@ -48,10 +48,7 @@ struct OldHistory {
 
 impl OldCluster {
     fn read(restore: &MemberRestore) -> Self {
-        let (data, wal) = match &restore.untouched_member {
-            Some(member) => (&member.data, member.wal.clone()),
-            None => (&restore.data, restore.wal()),
-        };
+        let (data, wal) = restore.old_files();
         let db = Snapshot::open(&data.database()).ok();
         // The memory is about the first etcd of a host.
         let first = stored_setups(&HostFiles::this()).next().and_then(|setup| setup.path("data-dir"));

@@ -3,7 +3,8 @@
 //! A watcher gets no event and no error if the revision goes back. So a restore raises the revision, and
 //! marks it as compacted. The id says whether it does, and to which revision, so all members get the same one.
 //! That revision follows the clock. So it is above that of each earlier restore, whichever file is restored.
-//! Only if the first host has no etcdutl that can do that, data that is not of Kubernetes keeps its revision.
+//! Data that is not of Kubernetes keeps its revision with `--bump-revision 0`, or if the first host has no
+//! etcdutl that can raise it.
 //!
 //! Example: m1 has etcdutl 3.5.9, and m2 has 3.5.21. With the id from m1, both keep the revision, and the
 //! last step restarts all watchers. If m1 has the newer one, m2 is blocked until it has it too.
@@ -23,8 +24,9 @@ impl MemberRestore {
     /// `warn` reports an image that stays mounted.
     pub async fn complete(&mut self, warn: impl Fn(&str)) {
         self.find_wal_writes();
+        self.find_v2_keys();
         let has_pending_writes = matches!(self.wal_writes, WalWrites::Pending(..));
-        let mut can_bump = true;
+        let mut can_bump = !self.request.keeps_revision;
         if self.stage == RestoreStage::NotPrepared || has_pending_writes || self.may_keep_revision() {
             can_bump = self.choose_etcdutl(&warn).await;
         }
@@ -34,6 +36,7 @@ impl MemberRestore {
             self.id = self.new_id.clone();
             self.stage = RestoreStage::NotPrepared;
         }
+        self.count_deleted_keys();
         self.choose_id(can_bump);
     }
 
@@ -41,11 +44,12 @@ impl MemberRestore {
         matches!(self.platform, Platform::Other) && self.release.is_none() && self.request.pasted.bump == 0
     }
 
-    /// Returns false if this host has only an etcdutl without `--bump-revision`.
+    /// Returns whether a new restore raises the revision.
     async fn choose_etcdutl(&mut self, warn: impl Fn(&str)) -> bool {
-        self.etcdutl = self.search_etcdutl(self.oldest_etcdutl(true), &warn).await;
-        if self.etcdutl.is_ok() || !self.may_keep_revision() {
-            return true;
+        let wants_bump = !self.request.keeps_revision;
+        self.etcdutl = self.search_etcdutl(self.oldest_etcdutl(wants_bump), &warn).await;
+        if self.etcdutl.is_ok() || !wants_bump || !self.may_keep_revision() {
+            return wants_bump;
         }
         let Ok(older) = self.search_etcdutl(self.oldest_etcdutl(false), &warn).await else { return true };
         if self.request.restore_id.is_none() || self.bump().is_none() {
@@ -91,7 +95,7 @@ impl MemberRestore {
     /// Returns the highest revision that this host has seen, or 0.
     fn read_old_revision(&self) -> Revision {
         let remembered = state_of_this_host().cluster.map_or(Revision(0), |record| record.revision);
-        let data = self.untouched_member.as_ref().map_or(&self.data, |member| &member.data);
+        let (data, _) = self.old_files();
         let Ok(db) = Snapshot::open(&data.database()) else { return remembered };
         newest_revision(&db).unwrap_or(Revision(0)).max(compact_revision(&db)).max(remembered)
     }

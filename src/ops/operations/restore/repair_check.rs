@@ -27,8 +27,8 @@ use super::wal_writes::WalWrites;
 use crate::advice::change::harmless;
 use crate::advice::copy_table::CopyRow;
 use crate::diagnose::repair::{
-    ClusterRequest, Objection, ObjectionKind, advise_stop, check_new_cluster, check_separate_copy,
-    left_out_names, list_copies,
+    ClusterRequest, Objection, ObjectionKind, advise_force_new_cluster, advise_stop, check_new_cluster,
+    check_separate_copy, left_out_names, list_copies,
 };
 use crate::host::data::directory::DataDir;
 use crate::host::data::restore::resolve;
@@ -160,6 +160,7 @@ impl MemberRestore {
             has_restored_id: working.any(|etcd| etcd.cluster_id == Some(self.cluster_id())),
             stop: advise_stop(&evidence, &request, !self.request.moves_pods),
             left_out: left_out_names(&evidence, &request),
+            force_new_cluster: advise_force_new_cluster(&evidence, self.wal_dir.as_deref()),
         };
         RepairCheck { objections, copies, advice, has_slow_journal: evidence.has_slow_journal }
     }
@@ -230,6 +231,12 @@ impl MemberRestore {
             &mut self.reader(),
         );
         evidence.unread_copies.retain(|copy| resolve(&copy.path) != self.file);
+        // After an interrupted run, no file in place says which member of the old data this is.
+        if let Some(survivor) = &self.request.survivor
+            && survivor.is_resumed
+        {
+            evidence.peers.retain(|peer| !peer.record.has_peer_url(&survivor.member.peer_urls));
+        }
         if data.path == self.data.path {
             evidence.own.setup.installation = self.installation();
         }

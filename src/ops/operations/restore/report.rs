@@ -71,6 +71,8 @@ pub struct RestoreReport {
     pub steps_done: usize,
     wal_entries_replayed: Option<u64>,
     wal_entries_lost: Option<u64>,
+    wal_entries_skipped: Option<u64>,
+    v2_keys_lost: Option<u64>,
     /// Empty until the restore is done, like the next fields, because the id of a dry run must not be used.
     restore_id: Option<String>,
     pub revision: Option<Revision>,
@@ -125,6 +127,16 @@ fn describe_loss(kept: &str, wal: &WalWrites) -> String {
     }
 }
 
+/// Says with which revision and history etcd starts.
+pub(super) fn describe_start(revision: Revision, is_raised: bool, platform: Platform) -> String {
+    let start = format!("etcd starts at revision {}", format_revision(revision));
+    if !is_raised {
+        return format!("{start}, with its history. You must restart all clients that watch keys.");
+    }
+    let other_way = if platform == Platform::Other { " --bump-revision 0 turns that off." } else { "" };
+    format!("{start}, without history, so that watchers notice the change.{other_way}")
+}
+
 impl RestoreReport {
     /// Describes the plan, with no step done.
     pub fn new(restore: &MemberRestore, steps: &[RestoreAction], checks: &RestoreChecks) -> Self {
@@ -138,6 +150,10 @@ impl RestoreReport {
             ],
             None => vec![describe_loss(&format!("revision {revision} with {keys}"), &restore.wal_writes)],
         };
+        loss.extend(restore.describe_uncommitted());
+        loss.extend(restore.describe_v2_keys().map(|keys| format!("Left behind in the old data: {keys}.")));
+        let is_raised = restore.bump().is_some();
+        loss.push(describe_start(restore.revision(), is_raised, restore.platform));
         let replaces_data = restore.untouched_member.is_none() || restore.data.database().exists();
         if replaces_data {
             let directory = restore.data.restore_directory("ID");
@@ -161,15 +177,10 @@ impl RestoreReport {
         if restore.request.pasted.bump > 0
             && let Some(bump) = restore.bump()
         {
-            notes.push(format!(
-                "The revision rises by {bump}, which covers --bump-revision. It is marked as compacted."
-            ));
-        } else if restore.bump().is_none() {
-            notes.push(
-                "The first host has no etcdutl 3.5.10 or later, so the revision goes back. You must restart \
-                 all clients that watch keys."
-                    .into(),
-            );
+            notes.push(format!("The revision rises by {bump}, which covers --bump-revision."));
+        }
+        if !is_raised && !restore.request.keeps_revision && restore.request.restore_id.is_none() {
+            notes.push("Only etcdutl 3.5.10 or later could raise the revision.".into());
         }
         if restore.platform != Platform::Other && survivor.is_none() {
             let manifest = restore.request.pods.read(API_SERVER).ok().flatten();
@@ -187,17 +198,19 @@ impl RestoreReport {
         let steps = steps.iter().map(|step| step.title()).collect();
         let source = restore.request.file.display().to_string();
         let notes = RestoreNotes { loss, remarks: notes, repairs: Vec::new() };
-        let (wal_entries_replayed, wal_entries_lost) = match &restore.wal_writes {
-            WalWrites::None if survivor.is_some_and(|s| !s.is_resumed) => (Some(0), Some(0)),
-            WalWrites::None | WalWrites::Pending(..) => (None, None),
-            WalWrites::Replayed(replayed) => (Some(replayed.entries), Some(0)),
-            WalWrites::Lost(loss) => (Some(0), loss.entries),
+        let (wal_entries_replayed, wal_entries_lost, wal_entries_skipped) = match &restore.wal_writes {
+            WalWrites::None if survivor.is_some_and(|s| !s.is_resumed) => (Some(0), Some(0), Some(0)),
+            WalWrites::None | WalWrites::Pending(..) => (None, None, None),
+            WalWrites::Replayed(replayed) => (Some(replayed.entries), Some(0), Some(replayed.skipped)),
+            WalWrites::Lost(loss) => (Some(0), loss.entries, Some(0)),
         };
         Self {
             source,
             is_recovery: restore.request.is_recovery(),
             wal_entries_replayed,
             wal_entries_lost,
+            wal_entries_skipped,
+            v2_keys_lost: restore.v2_keys.as_ref().map(|keys| keys.count),
             details,
             steps,
             by_hand: restore.steps_to_use_copy(),

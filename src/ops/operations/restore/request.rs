@@ -20,6 +20,9 @@ const UNSEEN_WRITES: i64 = 1_000_000_000;
 /// An id has 13 digits for its time.
 pub(super) const MAX_REVISION: i64 = 9_000_000_000_000 * REVISIONS_PER_MILLISECOND;
 
+pub(super) const KUBERNETES_NEEDS_BUMP: &str = "this is data of Kubernetes, whose caches stay wrong if the revision \
+    goes back: remove --bump-revision";
+
 /// Returns the value of `--bump-revision` for a file with `revision`, at a time in milliseconds since 1970.
 pub(super) const fn bump_at(time: i64, revision: Revision) -> i64 {
     let target = time * REVISIONS_PER_MILLISECOND;
@@ -46,13 +49,31 @@ pub struct RestoreRequest {
     pub cache: PathBuf,
     /// Set if `file` is the db of the member itself.
     pub survivor: Option<Survivor>,
-    /// A recovery may use the db alone if the WAL cannot be replayed.
-    pub accepts_wal_loss: bool,
+    pub recovery: RecoveryFlags,
+    /// `--bump-revision 0`: the new cluster continues with the revision and the history of the file.
+    pub keeps_revision: bool,
     /// The printed commands reach the restored cluster with these flags.
     pub connection: ConnectionFlags,
     pub peer_check: PeerCheckOptions,
     /// The value of `--installation`.
     pub installation: Option<InstallationKind>,
+}
+
+/// What the user has decided about the data that `recover quorum` may lose.
+#[derive(Clone, Copy, Default)]
+pub struct RecoveryFlags {
+    /// The db is used alone if the WAL cannot be replayed.
+    pub accepts_wal_loss: bool,
+    pub skips_v2_keys: bool,
+    pub uncommitted_deletes: Option<DeleteChoice>,
+}
+
+/// What a recovery does with the deletes of ranges that may not be committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, strum::EnumString, strum::VariantNames)]
+#[strum(serialize_all = "lowercase")]
+pub enum DeleteChoice {
+    Skip,
+    Apply,
 }
 
 /// Flags of etcdutl for values that etcdtop chooses itself. They must not contradict the plan.

@@ -5,11 +5,12 @@
 //! A restore has neither problem, and raises the revision. `wal_recovery.rs` adds the writes of the WAL.
 //!
 //! This file decides which member of the db belongs to this host. The first of these that is known counts:
-//! 1. the member that has the name and a peer URL of etcd's settings;
-//! 2. the member id in the WAL. If the db lacks that id, the member was removed, and the recovery is refused.
+//! 1. the member that an interrupted run has chosen, if that run has moved the old data aside;
+//! 2. the member that has the name and a peer URL of etcd's settings;
+//! 3. the member id in the WAL. If the db lacks that id, the member was removed, and the recovery is refused.
 //!    After an earlier restore, such an id is ignored;
-//! 3. the member with the name in `--name`, or without that flag, the name from the last restore;
-//! 4. the only member.
+//! 4. the member with the name in `--name`, or without that flag, the name from the last restore;
+//! 5. the only member.
 //!
 //! Example: the disk of this host is a copy of that of m1, and etcd's settings are those of m2. The survivor
 //! is m2, although the WAL has the id of m1.
@@ -58,12 +59,14 @@ pub struct Survivor {
     pub member: MemberRecord,
     /// The db has these other members.
     pub others: Vec<MemberRecord>,
+    /// Its db, or a snapshot that it has received from the leader and has not renamed yet.
     pub file: PathBuf,
     /// An earlier run has already moved the old data aside.
     pub is_resumed: bool,
     /// The number of members in the db, with those that were never started.
     pub(super) member_count: usize,
     pub(super) data: DataReport,
+    is_received: bool,
     /// Names and peer URLs that are newer than those in the db.
     moved: Vec<(UntrustedText, UntrustedText)>,
 }
@@ -77,21 +80,35 @@ impl Survivor {
         name: Option<&str>,
     ) -> Result<Self, Refusal> {
         let is_resumed = is_old_db_moved_aside(data);
-        let file = if is_resumed { data.path.join(LINK) } else { data.database() };
+        let mut reader = DataReader::default();
+        let file = if is_resumed { data.path.join(LINK) } else { reader.newest_database(data) };
+        let is_received = !is_resumed && file != data.database();
         let mut members = read_members(&file).map_err(|e| refuse_db(&e))?;
         let member_count = members.len();
-        let report = if is_resumed { DataReport::default() } else { DataReader::default().read(&file, wal) };
+        let report = if is_resumed { DataReport::default() } else { reader.read(&file, wal) };
 
         let wal_id = if is_resumed { None } else { read_member_id(data, wal, &members) };
         let restored_name = data.last_restore().map(|(_, name)| name);
-        let position = find_own_member(&members, setup, wal_id, name.or(restored_name.as_deref()))?;
+        let chosen = if is_resumed { find_earlier_choice(data, &members) } else { None };
+        let position = match chosen {
+            Some(position) => position,
+            None => find_own_member(&members, setup, wal_id, name.or(restored_name.as_deref()))?,
+        };
         let member = members.remove(position);
         let mut others = members;
         // A member that was never started has no data, and its URL may be wrong.
         others.retain(|m| !m.name.is_empty());
         others.sort_by(|a, b| a.name.cmp(&b.name));
         let moved = setup.map(|setup| setup.members_after_move(&member)).unwrap_or_default();
-        Ok(Self { member, others, file, is_resumed, member_count, data: report, moved })
+        Ok(Self { member, others, file, is_resumed, member_count, data: report, is_received, moved })
+    }
+
+    /// Returns whether etcd has crashed before it noted the received snapshot in its WAL.
+    /// That snapshot replaces the whole log, so the WAL has nothing to add.
+    pub(super) fn has_outdated_wal(&self) -> bool {
+        let Some(wal) = self.data.wal else { return false };
+        let Some(applied) = self.data.db.and_then(|db| db.applied) else { return false };
+        self.is_received && wal.committed.max(wal.last_snapshot) < applied
     }
 
     /// Returns the steps that add the other members.
@@ -136,11 +153,19 @@ fn is_old_db_moved_aside(data: &DataDir) -> bool {
     has_new_data || !data.member().is_dir()
 }
 
+/// Returns the position of the member whose new data the last run has made. Two members can have one name.
+fn find_earlier_choice(data: &DataDir, members: &[MemberRecord]) -> Option<usize> {
+    let new = data.restored_data(&data.restore_ids().max()?)?;
+    let chosen = read_members(&new.database()).ok()?.pop()?;
+    members.iter().position(|m| m.has_peer_url(&chosen.peer_urls))
+}
+
 /// Returns the member id in the WAL.
 fn read_member_id(data: &DataDir, wal: &Path, members: &[MemberRecord]) -> Option<MemberId> {
     let (_, id) = read_wal_ids(wal)?;
     // After a restore, a separate WAL directory can still have the old ids.
-    if data.last_restore().is_some() && !members.iter().any(|m| m.id == id) {
+    let is_restored = data.last_restore().is_some() || data.etcdutl_ran_at().is_some();
+    if is_restored && !members.iter().any(|m| m.id == id) {
         return None;
     }
     Some(id)

@@ -22,7 +22,8 @@ use itertools::Itertools;
 use jiff::Timestamp;
 use thiserror::Error;
 
-use super::request::{MAX_REVISION, RestoreId, RestoreRequest, bump_at};
+use super::request::{DeleteChoice, KUBERNETES_NEEDS_BUMP, MAX_REVISION, RestoreId, RestoreRequest, bump_at};
+use super::uncommitted_writes::UncommittedWrites;
 use super::wal::{WalSetting, has_data_dir};
 use super::wal_writes::WalWrites;
 use crate::advice::installation::Repairs;
@@ -41,8 +42,8 @@ use crate::model::{ClusterId, MemberId, RaftIndex, Revision};
 use crate::os::{PathRule, is_own_user};
 use crate::snapshot::{
     Damage, IntegrityCheck, Platform, RestoredState, Snapshot, SnapshotError, SnapshotMetadata,
-    SnapshotStatus, UnknownMembersError, VerifyDepth, check_trailer_and_metadata, compact_revision, inspect,
-    needed_release, restored_cluster_id, restored_members, stored_members, verify_file,
+    SnapshotStatus, UnknownMembersError, V2Keys, VerifyDepth, check_trailer_and_metadata, compact_revision,
+    inspect, needed_release, restored_cluster_id, restored_members, stored_members, verify_file,
 };
 
 /// The reason why a request does not describe a restore. Nothing was changed.
@@ -78,6 +79,13 @@ pub enum RestoreError {
          --bump-revision and --mark-compacted"
     )]
     NoBump,
+    #[error(
+        "this restore has started with a higher revision, and all members need the same one: remove \
+         --bump-revision"
+    )]
+    HasBump,
+    #[error("{}", KUBERNETES_NEEDS_BUMP)]
+    KubernetesNeedsBump,
     #[error("--bump-revision is more than the {0} that this restore can add: remove it and --mark-compacted")]
     SmallerBump(i64),
     #[error("{0}. Use another file: etcdtop snapshot list shows the saved snapshots")]
@@ -110,6 +118,8 @@ impl RestoreError {
             | Self::UnknownName(_)
             | Self::WrongPeerUrls { .. }
             | Self::NoBump
+            | Self::HasBump
+            | Self::KubernetesNeedsBump
             | Self::SmallerBump(_)
             | Self::WrongId(_) => true,
             Self::Manifest(_) | Self::Snapshot(_) | Self::Io(_) => false,
@@ -163,6 +173,9 @@ pub struct MemberRestore {
     /// The revision of `file`, also after a replay.
     pub(super) file_revision: Revision,
     pub(super) wal_writes: WalWrites,
+    pub(super) uncommitted: UncommittedWrites,
+    /// The old data has them, and the new data does not. `None` if the old data is gone.
+    pub(super) v2_keys: Option<V2Keys>,
     /// The last write in the WAL of a recovery, when the plan was made.
     pub(super) last_wal_write: Option<RaftIndex>,
     /// What the last recovery on this host has replayed.
@@ -263,6 +276,8 @@ impl MemberRestore {
             file_revision: report.status.revision,
             status: report.status,
             wal_writes: WalWrites::None,
+            uncommitted: UncommittedWrites::default(),
+            v2_keys: None,
             last_wal_write: None,
             earlier_replay,
             etcdutl: Err(Vec::new()),
@@ -293,11 +308,22 @@ impl MemberRestore {
             request,
             reader: Mutex::default(),
         };
-        restore.check_pasted_flags()?;
+        restore.check_peer_url_flag()?;
+        // Damage changes the contents that the id is compared with. The checks report it.
+        if restore.damage.is_none() {
+            restore.check_bump_flag()?;
+        }
         Ok(restore)
     }
 
-    fn check_pasted_flags(&self) -> Result<(), RestoreError> {
+    /// Starts again with the answer of the user. [`Self::complete`] must follow.
+    pub fn with_delete_choice(self, choice: DeleteChoice) -> Result<Self, RestoreError> {
+        let mut request = self.request;
+        request.recovery.uncommitted_deletes = Some(choice);
+        Self::new(request)
+    }
+
+    fn check_peer_url_flag(&self) -> Result<(), RestoreError> {
         let pasted = &self.request.pasted;
         let urls = pasted.peer_urls.iter().map(String::as_str).sorted();
         if !pasted.peer_urls.is_empty() && !urls.eq(self.peer_urls.split(',').sorted()) {
@@ -306,11 +332,22 @@ impl MemberRestore {
                 planned: self.peer_urls.clone(),
             });
         }
-        // Damage changes the contents that the id is compared with. The checks report it.
-        if pasted.bump == 0 || self.damage.is_some() {
+        Ok(())
+    }
+
+    fn check_bump_flag(&self) -> Result<(), RestoreError> {
+        let has_started = self.request.restore_id.is_some()
+            || matches!(self.stage, RestoreStage::Prepared | RestoreStage::Replaced);
+        if self.request.keeps_revision && self.platform != Platform::Other {
+            return Err(RestoreError::KubernetesNeedsBump);
+        }
+        if self.request.keeps_revision && has_started && self.bump().is_some() {
+            return Err(RestoreError::HasBump);
+        }
+        let pasted = &self.request.pasted;
+        if pasted.bump == 0 {
             return Ok(());
         }
-        let has_started = self.request.restore_id.is_some() || self.stage == RestoreStage::Prepared;
         // A new id leaves room for the flag.
         let room = (MAX_REVISION - 1).saturating_sub(self.status.revision.0).max(0);
         let bump = if has_started { self.bump().ok_or(RestoreError::NoBump)? } else { room };
@@ -372,6 +409,14 @@ impl MemberRestore {
     /// Returns the directory of the WAL that is replaced.
     pub(super) fn wal(&self) -> PathBuf {
         self.wal_dir.clone().unwrap_or_else(|| self.data.wal())
+    }
+
+    /// Returns the data directory and the WAL with which etcd has run so far.
+    pub(super) fn old_files(&self) -> (&DataDir, PathBuf) {
+        match &self.untouched_member {
+            Some(member) => (&member.data, member.wal.clone()),
+            None => (&self.data, self.wal()),
+        }
     }
 
     /// Reads from the disk whether the data is still to be replaced. `stage` is from the start of this run.

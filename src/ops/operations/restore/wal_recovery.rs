@@ -2,7 +2,8 @@
 //!
 //! A private etcd replays them before the plan is shown, so the plan and its checks have the real revision.
 //! If that is impossible, the plan counts the loss, and is blocked without `--accept-wal-loss`.
-//! Entries that may never have been committed are kept too, but do not make this host newer than another copy.
+//! Entries that may never have been committed are kept too (see `uncommitted.rs`), but do not make this host
+//! newer than another copy.
 //!
 //! Example: after a power cut, the db has revision 134, and the WAL has 66 later puts. The plan keeps
 //! revision 200. Without an etcd program it is blocked, and keeps revision 134 only with that flag.
@@ -10,6 +11,7 @@
 use itertools::Itertools;
 
 use super::check_list::RestoreChecks;
+use super::request::RecoveryFlags;
 use super::target::MemberRestore;
 use super::wal_writes::{WalLoss, WalWrites, count_entries};
 use crate::advice::change::{Change, harmless};
@@ -45,15 +47,23 @@ impl MemberRestore {
             }
             return;
         }
+        if survivor.has_outdated_wal() {
+            return;
+        }
         let wal = match self.read_own_wal() {
             Ok(wal) => wal,
             Err(loss) => return self.wal_writes = WalWrites::Lost(loss),
         };
         self.last_wal_write = Some(wal.last_write);
         let entries = wal.unapplied_entries(self.applied_index());
+        if let Err(e) = self.find_uncommitted_writes(wal, self.applied_index()) {
+            let reason = format!("{}: {e}", self.wal().display());
+            return self.wal_writes = WalWrites::Lost(WalLoss::uncounted(reason));
+        }
         if let Some(earlier) = self.earlier_replay
             && is_prepared
             && earlier.last_write == wal.last_write.0
+            && earlier.skipped == self.skipped_entries().len() as u64
         {
             self.use_earlier_replay(earlier);
         } else if entries > 0 {
@@ -125,12 +135,15 @@ impl MemberRestore {
         let Ok(etcdutl) = &self.etcdutl else { return Ok(()) };
         let etcd = self.find_etcd(entries, warn).await?;
         let directory = self.wal();
-        let replayed = replay_wal(&self.snapshot, &directory, applied, etcd.binaries.clone(), &etcdutl.path);
+        let skipped = self.skipped_entries();
+        let replayed =
+            replay_wal(&self.snapshot, &directory, applied, &skipped, etcd.binaries.clone(), &etcdutl.path);
         let (copy, status) = Box::pin(replayed).await.map_err(|e| describe_failure(entries, &e))?;
         self.wal_writes = WalWrites::Replayed(ReplayedWal {
             db_hash: self.status.hash,
             last_write: wal.last_write.0,
-            entries,
+            entries: entries.saturating_sub(skipped.len() as u64),
+            skipped: skipped.len() as u64,
             revision: status.revision,
             committed_revision: self.find_committed_revision(wal, &copy, status.revision).await,
             keys: status.total_key,
@@ -151,7 +164,8 @@ impl MemberRestore {
         replayed: &Snapshot,
         revision: Revision,
     ) -> Revision {
-        let doubtful = wal.uncommitted_entries(self.applied_index());
+        let skipped = self.skipped_entries().len() as u64;
+        let doubtful = wal.uncommitted_entries(self.applied_index()).saturating_sub(skipped);
         if doubtful == 0 || self.former_members.len() == 1 {
             return revision;
         }
@@ -242,11 +256,12 @@ impl RestoreChecks {
     fn check_wal_loss(&mut self, restore: &MemberRestore, loss: &WalLoss, is_blocked: bool) {
         let reason = format!("the recovery would lose {}: {}", loss.describe(), loss.reason);
         // The steps of another check may lose less, or find the WAL.
-        if restore.request.accepts_wal_loss || (is_blocked && loss.repair.steps().is_empty()) {
+        if restore.request.recovery.accepts_wal_loss || (is_blocked && loss.repair.steps().is_empty()) {
             return self.warn(reason);
         }
+        let flags = RecoveryFlags { accepts_wal_loss: true, ..restore.request.recovery };
         let accept = Change::new("use the db alone")
-            .by_etcdtop(restore.arguments_without_wal())
+            .by_etcdtop(restore.arguments_with(flags))
             .only_if("if you accept that loss");
         let next = loss.repair.clone().then(accept).with_flags(&restore.request.connection);
         // It comes first: with the WAL, this host may have the newest copy.

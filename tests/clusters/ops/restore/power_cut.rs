@@ -6,82 +6,20 @@ use std::path::PathBuf;
 
 use etcd_client::{AlarmAction, AlarmType, Client, PutOptions};
 use etcdtop::sandbox::SandboxOptions;
-use etcdtop::snapshot::{Snapshot, cluster_release, read_wal, sample_writes};
+use etcdtop::snapshot::read_wal;
 use serde_json::Value;
 
+use super::recovery::{
+    NO_COMMITS, WRITES, cluster_with_leader_m1, commit_db, count_keys, data_of, kept_revision, last_command,
+    put_keys, recover,
+};
 use super::single_member::SingleMember;
 use super::{POD, RestoreHost, retry};
 use crate::common::process::{install, is_alive};
-use crate::common::run::{RunOutput, json, run_with};
+use crate::common::run::json;
 use crate::common::{clean_command, wait_for, wait_timeout};
 use crate::support::cluster::{NEWEST, TestCluster, binaries, test_each_version};
 use crate::support::restore_hosts::NAMESPACE;
-
-const NO_COMMITS: &str = "--backend-batch-interval=1h";
-const WRITES: i64 = 20;
-
-impl RestoreHost {
-    /// `before_start` is a shell command. The log of the private etcd is in `private.log`.
-    fn install_etcd(&self, version: &str, before_start: &str) {
-        let script = format!(
-            "#!/bin/sh\n[ $1 = --version ] && exec '{0}' $1\n{before_start}\nexec '{0}' \"$@\" 2>'{1}'\n",
-            binaries(version).etcd.display(),
-            self.path("private.log").display()
-        );
-        fs::write(self.path("script"), script).unwrap();
-        install(&self.path("script"), &self.path("bin/etcd"));
-    }
-
-    /// Runs the arguments of etcdtop with `--confirm=m1 -o json`.
-    #[track_caller]
-    fn confirm(&self, arguments: &str, code: i32) -> RunOutput {
-        let line = format!("{arguments} --confirm=m1 -o json").replace('@', self.0.path().to_str().unwrap());
-        let args: Vec<_> = line.split_whitespace().collect();
-        let output = self.with_command("", |_, env| run_with(&args, env));
-        assert_eq!(output.code, code, "{}", output.all());
-        output
-    }
-}
-
-fn data_of(cluster: &TestCluster) -> PathBuf {
-    cluster.directory().join("m1")
-}
-
-fn recover(cluster: &TestCluster) -> String {
-    format!("recover quorum --data-dir={} --manifest-dir=@/manifests", data_of(cluster).display())
-}
-
-/// Returns the revision of a recovery before it was raised.
-fn kept_revision(report: &Value) -> i64 {
-    let db = PathBuf::from(report["data_dir"].as_str().unwrap()).join("member/snap/db");
-    sample_writes(&Snapshot::open(&db).unwrap())[0].revision.0
-}
-
-/// Writes revision 2, and commits the db of m1 with the version of its cluster.
-async fn commit_db(cluster: &TestCluster, host: &RestoreHost) -> Client {
-    let endpoint = cluster.members()[0].client.raw();
-    let mut client = Client::connect([endpoint], None).await.unwrap();
-    client.put(NAMESPACE, "value", None).await.unwrap();
-    let file = host.path("before.db");
-    wait_for("the version of the cluster", || {
-        let _ = fs::remove_file(&file);
-        let mut etcdctl = clean_command(&cluster.binaries().etcdctl);
-        etcdctl.args(["--endpoints", endpoint, "snapshot", "save"]).arg(&file).output().unwrap();
-        cluster_release(&Snapshot::open(&file).ok()?)
-    });
-    client
-}
-
-async fn put_keys(client: &mut Client) {
-    for number in 0..WRITES {
-        client.put(format!("new/{number}"), format!("value-{number}"), None).await.unwrap();
-    }
-}
-
-fn count_keys(cluster: &TestCluster, flags: &[&str]) -> i64 {
-    let keys = retry(cluster, &[&["get", "new/", "--prefix", "--keys-only"], flags].concat());
-    keys.split_whitespace().count().try_into().unwrap()
-}
 
 /// Returns a member that was killed with revision 2 in its db, and `WRITES` later puts in its WAL.
 async fn killed_member() -> SingleMember {
@@ -89,11 +27,6 @@ async fn killed_member() -> SingleMember {
     put_keys(&mut commit_db(&member.cluster, &member.host).await).await;
     member.cluster.kill(0);
     member
-}
-
-/// Returns the arguments of the last command in a refusal.
-fn last_command(refusal: &RunOutput) -> &str {
-    refusal.err.lines().filter_map(|line| line.trim().strip_prefix("etcdtop ")).next_back().unwrap()
 }
 
 async fn recover_after_power_cut(version: &str) {
@@ -297,22 +230,6 @@ async fn snapshot_that_is_newer_than_the_db_alone_does_not_replace_the_wal() {
     assert_eq!(kept_revision(&report), 3 + WRITES);
 }
 
-/// Returns three members, of which m1 is the leader and has revision 2 in its db.
-async fn cluster_with_leader_m1(host: &RestoreHost) -> (TestCluster, Client) {
-    host.install_etcdutl(NEWEST, "");
-    host.install_etcd(NEWEST, "");
-    fs::create_dir(host.path("backups")).unwrap();
-    let (version, extra_args) = (Some(NEWEST.into()), vec![NO_COMMITS.into()]);
-    let cluster =
-        TestCluster::start(SandboxOptions { version, extra_args, ..SandboxOptions::default() }).await;
-    let mut client = commit_db(&cluster, host).await;
-    let id = client.status().await.unwrap().header().unwrap().member_id();
-    let leader = cluster.members()[cluster.leader()].client.raw();
-    Client::connect([leader], None).await.unwrap().move_leader(id).await.unwrap();
-    assert_eq!(cluster.leader(), 0);
-    (cluster, client)
-}
-
 fn save_backup(cluster: &TestCluster, member: usize, host: &RestoreHost) {
     let mut etcdctl = clean_command(&cluster.binaries().etcdctl);
     etcdctl.args(["--endpoints", cluster.members()[member].client.raw(), "snapshot", "save"]);
@@ -321,7 +238,7 @@ fn save_backup(cluster: &TestCluster, member: usize, host: &RestoreHost) {
 
 /// Returns three killed members. Only the WAL of m1 has the puts after revision 2, and none is committed.
 async fn cluster_with_failed_writes(host: &RestoreHost) -> TestCluster {
-    let (mut cluster, client) = cluster_with_leader_m1(host).await;
+    let (mut cluster, client) = cluster_with_leader_m1(host, NEWEST, NO_COMMITS).await;
     let wal = data_of(&cluster).join("member/wal");
     let last_index = || read_wal(&wal).unwrap().unwrap().last_index.0.cast_signed();
     let before = last_index();
@@ -370,7 +287,7 @@ async fn failed_writes_of_a_cut_off_leader_do_not_outweigh_a_snapshot() {
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_with_the_last_acknowledged_write_does_not_replace_the_wal() {
     let host = RestoreHost::new();
-    let (mut cluster, mut client) = cluster_with_leader_m1(&host).await;
+    let (mut cluster, mut client) = cluster_with_leader_m1(&host, NEWEST, NO_COMMITS).await;
     let member = data_of(&cluster).join("member");
     let old = fs::read(member.join("snap/db")).unwrap();
     put_keys(&mut client).await;

@@ -5,12 +5,14 @@ use std::fs;
 use etcd_client::{Client, WatchOptions};
 use serde_json::Value;
 
+use super::recovery::recover;
 use super::single_member::SingleMember;
-use super::{ALONE, RestoreHost, etcdutl};
+use super::{ALONE, RestoreHost, etcdutl, retry};
 use crate::common::process::install;
 use crate::common::run::json;
 use crate::common::wait_timeout;
 use crate::support::cluster::{NEWEST, test_each_version};
+use crate::support::restore_hosts::NAMESPACE;
 
 fn revision(report: &Value) -> i64 {
     report["revision"].as_i64().unwrap()
@@ -18,6 +20,10 @@ fn revision(report: &Value) -> i64 {
 
 fn restarts_watchers(report: &Value) -> bool {
     report["next"].as_array().unwrap().last().unwrap().as_str().unwrap().contains("watch")
+}
+
+fn names_revision(plan: &Value, revision: i64) -> bool {
+    plan["notes"].to_string().replace(',', "").contains(&format!("revision {revision} "))
 }
 
 async fn restore_under_a_watcher(version: &str) {
@@ -28,6 +34,7 @@ async fn restore_under_a_watcher(version: &str) {
     member.stop();
     let (report, _) = member.restore("--confirm=m1");
     assert!(!restarts_watchers(&report), "{report}");
+    assert!(names_revision(&report, 2) && names_revision(&report, revision(&report)), "{report}");
     member.restart().await;
     assert_eq!(member.get("key"), "saved");
     let mut client = Client::connect([member.cluster.endpoints_text()], None).await.unwrap();
@@ -38,6 +45,51 @@ async fn restore_under_a_watcher(version: &str) {
 }
 
 test_each_version!(old_watch_is_cancelled, restore_under_a_watcher, guard);
+
+async fn keep_revision(version: &str) {
+    let mut member = SingleMember::start(version, &[]).await;
+    member.put("key", "first");
+    member.put("key", "second");
+    member.save("prod.db");
+    member.put("key", "lost");
+    member.stop();
+    let restored = member.restore("--confirm=m1 --bump-revision 0").0;
+    member.restart().await;
+    member.put("key", "third");
+    member.stop();
+    let recovered = json(&member.host.confirm(&format!("{} --bump-revision 0", recover(&member.cluster)), 0));
+    member.restart().await;
+    assert_eq!([revision(&restored), revision(&recovered)], [3, 4]);
+    assert!(restarts_watchers(&restored) && restarts_watchers(&recovered), "{restored} {recovered}");
+    assert_eq!(retry(&member.cluster, &["get", "key", "--rev=2", "--print-value-only"]), "first\n");
+}
+
+test_each_version!(bump_of_zero_keeps_revision_and_history, keep_revision, guard);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bump_of_zero_holds_for_all_members_and_never_for_kubernetes() {
+    let mut member = SingleMember::newest().await;
+    member.put("key", "saved");
+    member.save("plain.db");
+    member.put(NAMESPACE, "saved");
+    member.stop();
+    let restore = |file: &str, name: &str, flags: &str, code| {
+        let members = "m1=http://127.0.0.1:1,m2=http://127.0.0.1:2";
+        let all = format!("--data-dir=@/data --initial-cluster={members} --name={name} --confirm={name}");
+        new_host_with(&member, file).expect(&format!("{all} {flags} -o json"), code, "")
+    };
+    let id = |report: &Value| format!("--restore-id={}", report["restore_id"].as_str().unwrap());
+    let kept = json(&restore("plain.db", "m1", "--bump-revision=0", 0));
+    assert_eq!([revision(&kept), revision(&json(&restore("plain.db", "m2", &id(&kept), 0)))], [2, 2]);
+    let raised = json(&restore("plain.db", "m1", "", 0));
+    restore("plain.db", "m2", &format!("{} --bump-revision=0", id(&raised)), 2);
+    restore("plain.db", "m1", "--bump-revision=0 --mark-compacted", 2);
+    restore("last.db", "m1", "--bump-revision=0", 2);
+
+    let guide = "--installation=statefulset --dry-run --bump-revision=0";
+    new_host_with(&member, "plain.db").expect(guide, 0, "--bump-revision=0 --mark-compacted=false");
+    new_host_with(&member, "last.db").expect(guide, 3, "--bump-revision");
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn revision_rises_also_with_a_snapshot_from_before_two_restores() {

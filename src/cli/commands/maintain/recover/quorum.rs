@@ -2,8 +2,10 @@
 
 use std::path::PathBuf;
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueHint};
 use color_eyre::Result;
+use strum::VariantNames;
 
 use crate::advice::installation::Procedure;
 use crate::cli::commands::snapshot::restore::method::{self, RestoreMethod};
@@ -18,7 +20,9 @@ use crate::host::binaries::cache_directory;
 use crate::host::data::directory::DataDir;
 use crate::host::static_pods::{ETCD, StaticPods};
 use crate::host::{container_data, stored_setups};
-use crate::ops::operations::restore::{MemberRestore, PastedFlags, RestoreError, RestoreRequest, Survivor};
+use crate::ops::operations::restore::{
+    DeleteChoice, MemberRestore, PastedFlags, RecoveryFlags, RestoreError, RestoreRequest, Survivor,
+};
 use crate::ops::plan::conditions::Refusal;
 use crate::ops::plan::planner::PlanError;
 use crate::os::require_linux;
@@ -35,6 +39,16 @@ pub struct QuorumArgs {
     /// If the WAL cannot be replayed, use the db alone, and lose the writes that only the WAL has
     #[arg(long)]
     accept_wal_loss: bool,
+    /// Recover without the keys of the v2 API
+    #[arg(long)]
+    skip_v2_keys: bool,
+    /// What to do if the WAL ends with a delete of a range that may not be committed [default: ask]
+    #[arg(
+        long,
+        value_name = "CHOICE",
+        value_parser = PossibleValuesParser::new(DeleteChoice::VARIANTS).try_map(|word| word.parse::<DeleteChoice>())
+    )]
+    uncommitted_deletes: Option<DeleteChoice>,
     #[command(flatten)]
     run: RestoreRunArgs,
 }
@@ -74,7 +88,7 @@ pub(super) fn run(settings: &Settings, args: &QuorumArgs) -> Result<Exit> {
     let mut restore = MemberRestore::new(RestoreRequest {
         file: survivor.file.clone(),
         is_raw: true,
-        pasted: PastedFlags::default(),
+        pasted: PastedFlags { bump: args.run.bump_revision.unwrap_or(0), ..PastedFlags::default() },
         members: survivor.member.peer_urls.iter().map(|url| (name.clone(), url.raw().to_owned())).collect(),
         name: Some(name),
         data_dir: Some(data.path),
@@ -85,7 +99,12 @@ pub(super) fn run(settings: &Settings, args: &QuorumArgs) -> Result<Exit> {
         etcdutl: args.run.etcdutl.clone(),
         cache: cache_directory(),
         survivor: Some(survivor),
-        accepts_wal_loss: args.accept_wal_loss,
+        recovery: RecoveryFlags {
+            accepts_wal_loss: args.accept_wal_loss,
+            skips_v2_keys: args.skip_v2_keys,
+            uncommitted_deletes: args.uncommitted_deletes,
+        },
+        keeps_revision: args.run.keeps_revision(),
         installation: settings.chosen_installation(),
         connection: settings.connection_flags(&settings.endpoints.value),
         peer_check: PeerCheckOptions::new(settings),

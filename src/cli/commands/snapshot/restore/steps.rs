@@ -12,13 +12,14 @@ use crate::cli::exit::Exit;
 use crate::cli::headless::confirmation::Confirmation;
 use crate::cli::headless::plan_layout::PlanForm;
 use crate::cli::headless::text::{LONG_STEP, time_label};
-use crate::cli::output::{Tone, activity_line, print_row, print_warning};
+use crate::cli::output::{Tone, activity_line, print_row, print_warning, prompt};
 use crate::config::{Settings, journal_directory, snapshot_dir};
 use crate::host::static_pods::MANIFEST_DIRECTORY;
 use crate::model::units::{age, latency};
 use crate::ops::engine::launch::access_mode;
 use crate::ops::operations::restore::{
-    MemberRestore, RestoreAction, RestoreDecision, RestorePlan, RestoreReport, RestoreRun, RestoreRunError,
+    DeleteChoice, MemberRestore, RestoreAction, RestoreDecision, RestorePlan, RestoreReport, RestoreRun,
+    RestoreRunError,
 };
 use crate::os::activity::Activity;
 
@@ -33,6 +34,9 @@ pub struct RestoreRunArgs {
     /// The etcdutl to run [default: from PATH, the cache, the running etcd of this member, or its image]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub etcdutl: Option<PathBuf>,
+    /// Raise the revision by at least N; 0 keeps it and the history [default: up to about 18 trillion]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..), value_hint = ValueHint::Other)]
+    pub bump_revision: Option<i64>,
     /// Show the plan and its checks, and change nothing
     #[arg(long)]
     pub dry_run: bool,
@@ -48,6 +52,10 @@ pub struct RestoreRunArgs {
 }
 
 impl RestoreRunArgs {
+    pub fn keeps_revision(&self) -> bool {
+        self.bump_revision == Some(0)
+    }
+
     pub(super) fn confirmation(&self) -> Confirmation<'_> {
         Confirmation::new(self.confirm.as_deref(), self.yes)
     }
@@ -77,6 +85,10 @@ pub async fn check_and_restore(
     mut restore: MemberRestore,
 ) -> Result<Exit> {
     Box::pin(restore.complete(|text| print_warning(text))).await;
+    if let Some(choice) = Box::pin(ask_about_deletes(settings, args, &restore)).await {
+        restore = restore.with_delete_choice(choice)?;
+        Box::pin(restore.complete(|text| print_warning(text))).await;
+    }
     let restore = &restore;
     if let Some(progress) = restore.earlier_progress() {
         print_row(Tone::Note, "note", format!("an earlier run has not finished: {progress}"));
@@ -139,6 +151,23 @@ pub async fn check_and_restore(
     print_success(settings, &report, &format_result(&report, report.describe_result()))?;
     run.finish()?;
     Ok(Exit::Done)
+}
+
+/// Returns `None` if there is nothing to ask, or no valid answer. The plan then names the flag.
+async fn ask_about_deletes(
+    settings: &Settings,
+    args: &RestoreRunArgs,
+    restore: &MemberRestore,
+) -> Option<DeleteChoice> {
+    let reason = restore.describe_open_choice()?;
+    if args.dry_run || !matches!(args.confirmation(), Confirmation::Prompt) {
+        return None;
+    }
+    if !RestorePlan::new(restore, access_mode(settings), false).await.checks().needs_only_choice() {
+        return None;
+    }
+    print_row(Tone::Warning, "warning", reason);
+    prompt::ask("Type skip to keep the keys, or apply to delete them: ").trim().parse().ok()
 }
 
 fn keep_earlier_snapshots(settings: &Settings, restore: &MemberRestore) {

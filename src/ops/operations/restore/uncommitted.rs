@@ -1,0 +1,105 @@
+//! The writes at the end of the WAL that may not be committed, in `recover quorum`.
+//!
+//! etcd stores its commit index only with the next entry. So such a write was either acknowledged just before
+//! the crash, or has timed out because the quorum was lost. No file shows which.
+//! A recovery keeps them all, and the plan says what they do. But one delete of a range can remove all data,
+//! so the user must choose whether to skip it. The only member of a cluster commits each entry by itself.
+//!
+//! Example: the leader has lost its followers, and `del /app/ --prefix` times out. The recovery is refused until
+//! the user chooses `skip`, which keeps the keys, or `apply`.
+
+use std::io;
+
+use super::check_list::RestoreChecks;
+use super::request::{DeleteChoice, RecoveryFlags};
+use super::target::MemberRestore;
+use super::uncommitted_writes::count_keys;
+use super::wal_writes::WalWrites;
+use crate::advice::change::{Change, harmless};
+use crate::model::RaftIndex;
+use crate::model::host::local_etcd::WalPosition;
+use crate::snapshot::read_writes;
+
+const DOUBT: &str = "may have been acknowledged, or have timed out without a commit";
+
+impl MemberRestore {
+    pub(super) fn find_uncommitted_writes(&mut self, wal: WalPosition, applied: RaftIndex) -> io::Result<()> {
+        if wal.uncommitted_entries(applied) > 0 && self.former_members.len() > 1 {
+            self.uncommitted.writes = read_writes(&self.wal(), applied.max(wal.committed))?;
+        }
+        Ok(())
+    }
+
+    /// It must follow the replay, because the db may lack keys that the WAL has.
+    pub(super) fn count_deleted_keys(&mut self) {
+        let WalWrites::Replayed(replayed) = self.wal_writes else { return };
+        let ranges = self.uncommitted.ranges();
+        if !ranges.is_empty() {
+            self.uncommitted.deleted_keys = count_keys(&self.snapshot, &ranges, replayed.committed_revision);
+        }
+    }
+
+    /// Returns the entries that the replay leaves out.
+    pub(super) fn skipped_entries(&self) -> Vec<RaftIndex> {
+        if self.request.recovery.uncommitted_deletes != Some(DeleteChoice::Skip) {
+            return Vec::new();
+        }
+        self.uncommitted.range_deletes().map(|(index, _)| *index).collect()
+    }
+
+    /// Returns what the user must decide about, if no flag has done that.
+    pub fn describe_open_choice(&self) -> Option<String> {
+        let has_range_delete = self.uncommitted.range_deletes().next().is_some();
+        let is_replayed = matches!(self.wal_writes, WalWrites::Replayed(_));
+        if !has_range_delete || !is_replayed || self.request.recovery.uncommitted_deletes.is_some() {
+            return None;
+        }
+        Some(format!("the WAL ends with {}. It {DOUBT}", self.uncommitted.describe_range_deletes()))
+    }
+
+    /// Returns the lines of the plan that say what the uncommitted entries do.
+    pub(super) fn describe_uncommitted(&self) -> Vec<String> {
+        let WalWrites::Replayed(replayed) = self.wal_writes else { return Vec::new() };
+        let mut lines = Vec::new();
+        let others = self.uncommitted.describe_other_writes();
+        if !others.is_empty() {
+            lines.push(format!("Applied: {others}. Such a write {DOUBT}."));
+        }
+        let has_range_delete = self.uncommitted.range_deletes().next().is_some();
+        if has_range_delete && self.request.recovery.uncommitted_deletes.is_some() {
+            let verb = if replayed.skipped > 0 { "Skipped" } else { "Applied" };
+            let deletes = self.uncommitted.describe_range_deletes();
+            lines.push(format!("{verb}: {deletes}. It {DOUBT}."));
+        } else if replayed.skipped > 0 {
+            lines.push("Skipped: the uncommitted deletes of ranges, as an earlier run has decided.".into());
+        }
+        lines
+    }
+}
+
+impl RestoreChecks {
+    /// It must follow the other checks that can block: their steps may make the choice needless.
+    pub(super) fn check_uncommitted_deletes(&mut self, restore: &MemberRestore) {
+        let Some(reason) = restore.describe_open_choice() else { return };
+        if self.has_block() {
+            return self.warn(reason);
+        }
+        let with = |text: &str, choice| {
+            let flags = RecoveryFlags { uncommitted_deletes: Some(choice), ..restore.request.recovery };
+            Change::new(text.to_owned()).by_etcdtop(restore.arguments_with(flags))
+        };
+        let choices = vec![
+            with("skip that entry, which keeps the keys", DeleteChoice::Skip),
+            with("apply it, which deletes the keys", DeleteChoice::Apply),
+        ];
+        let next =
+            Change::from(harmless!("choose only one: in doubt A, because you can delete the keys later"));
+        self.block(reason, next.then_one_of(choices).measured().with_flags(&restore.request.connection));
+        self.needs_only_choice = true;
+    }
+
+    /// Returns whether an answer to [`MemberRestore::describe_open_choice`] lets the recovery start.
+    pub const fn needs_only_choice(&self) -> bool {
+        self.needs_only_choice
+    }
+}

@@ -1,0 +1,63 @@
+//! The keys of the v2 API, which a new cluster does not get: etcdutl takes only the db.
+//!
+//! A restore names them in its plan. `recover quorum` is refused without `--skip-v2-keys`, because etcd's own
+//! `--force-new-cluster` keeps them. etcd 3.6 and later cannot have such keys.
+
+use itertools::Itertools;
+
+use super::check_list::RestoreChecks;
+use super::request::RecoveryFlags;
+use super::target::MemberRestore;
+use super::wal_writes::WalWrites;
+use crate::advice::change::{Change, harmless};
+use crate::model::units::quantity;
+use crate::snapshot::{Snapshot, V2Keys, needed_release, read_v2_keys};
+
+const MAX_NAMED_ROOTS: usize = 3;
+
+impl MemberRestore {
+    pub(super) fn find_v2_keys(&mut self) {
+        let (data, wal) = self.old_files();
+        if !self.has_old_data() || !data.member().is_dir() {
+            return;
+        }
+        let has_only_v3 = Snapshot::open(&data.database()).is_ok_and(|db| needed_release(&db).is_some());
+        let keys =
+            if has_only_v3 { V2Keys::default() } else { read_v2_keys(&data.member().join("snap"), &wal) };
+        self.v2_keys = Some(keys);
+    }
+
+    /// Returns a text such as `20 keys of the v2 API (/app, /service)`, or `None` without such keys.
+    pub(super) fn describe_v2_keys(&self) -> Option<String> {
+        let keys = self.v2_keys.as_ref()?;
+        if keys.count == 0 {
+            return None;
+        }
+        let roots = keys.roots.iter().take(MAX_NAMED_ROOTS).join(", ");
+        let more = if keys.roots.len() > MAX_NAMED_ROOTS { ", ..." } else { "" };
+        Some(format!("{} of the v2 API ({roots}{more})", quantity(keys.count, "key")))
+    }
+}
+
+impl RestoreChecks {
+    /// It must follow the checks of the other members: `--force-new-cluster` checks nothing.
+    pub(super) fn check_v2_keys(&mut self, restore: &MemberRestore) {
+        let request = &restore.request;
+        if !request.is_recovery() || request.recovery.skips_v2_keys || self.has_block() {
+            return;
+        }
+        let Some(keys) = restore.describe_v2_keys() else { return };
+        let flags = RecoveryFlags { skips_v2_keys: true, ..request.recovery };
+        let skip = Change::new("recover without them").by_etcdtop(restore.arguments_with(flags));
+        let has_unusable_wal = matches!(&restore.wal_writes, WalWrites::Lost(loss) if loss.is_minimum);
+        let next = if has_unusable_wal {
+            skip.only_if("if you accept that loss")
+        } else {
+            let choose =
+                harmless!("choose only one: A keeps them but can drop the last write, and B loses them");
+            let choices = vec![self.old_cluster.force_new_cluster.clone(), skip];
+            Change::from(choose).then_one_of(choices).measured()
+        };
+        self.block(format!("the recovery would lose {keys}"), next.with_flags(&request.connection));
+    }
+}
