@@ -151,7 +151,7 @@ impl RestoreReport {
             None => vec![describe_loss(&format!("revision {revision} with {keys}"), &restore.wal_writes)],
         };
         loss.extend(restore.describe_uncommitted());
-        loss.extend(restore.describe_v2_keys().map(|keys| format!("Left behind in the old data: {keys}.")));
+        loss.extend(restore.describe_v2_loss());
         let is_raised = restore.bump().is_some();
         loss.push(describe_start(restore.revision(), is_raised, restore.platform));
         let replaces_data = restore.untouched_member.is_none() || restore.data.database().exists();

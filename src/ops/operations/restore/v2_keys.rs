@@ -27,8 +27,19 @@ impl MemberRestore {
         self.v2_keys = Some(keys);
     }
 
+    /// Returns the line of the plan. A host without old data has only the word of the snapshot.
+    pub(super) fn describe_v2_loss(&self) -> Option<String> {
+        if let Some(keys) = self.describe_v2_keys() {
+            return Some(format!("Left behind in the old data: {keys}."));
+        }
+        if !self.metadata.as_ref()?.lacks_v2_keys {
+            return None;
+        }
+        Some("Lost: the keys of the v2 API that the cluster had. No snapshot has them.".into())
+    }
+
     /// Returns a text such as `20 keys of the v2 API (/app, /service)`, or `None` without such keys.
-    pub(super) fn describe_v2_keys(&self) -> Option<String> {
+    fn describe_v2_keys(&self) -> Option<String> {
         let keys = self.v2_keys.as_ref()?;
         if keys.count == 0 {
             return None;

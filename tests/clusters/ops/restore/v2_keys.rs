@@ -1,8 +1,8 @@
 //! Keys of the v2 API are in no db, so a restore and a recovery leave them behind.
 
-use super::RestoreHost;
 use super::recovery::{WRITES, cluster_with_leader_m1, commands, count_keys, data_of, put_keys, recover};
 use super::single_member::SingleMember;
+use super::{ALONE, RestoreHost};
 use crate::common::run::json;
 use crate::common::{clean_command, wait_for};
 use crate::support::cluster::TestCluster;
@@ -78,6 +78,25 @@ fn peer_version(cluster: &TestCluster) -> Option<String> {
     let url = format!("{}/version", cluster.members()[1].peer_url);
     let output = clean_command("curl").args(["-sf", "-m", "1", &url]).output().unwrap();
     output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: older etcd"]
+async fn restore_on_a_new_host_names_the_v2_keys_that_the_save_has_seen() {
+    let member = SingleMember::start("3.5", &["--enable-v2"]).await;
+    let names_v2_keys = |code| {
+        let host = RestoreHost::new();
+        host.install_etcdutl("3.5", "");
+        let saved = host
+            .run(&format!("snapshot save @/prod.db --endpoints={}", member.cluster.endpoints_text()), &[]);
+        assert_eq!(saved.code, code, "{}", saved.all());
+        let plan = json(&host.expect(&format!("{ALONE} --dry-run -o json"), 0, ""));
+        plan["notes"].to_string().contains("v2 API")
+    };
+    member.put("key", "value");
+    assert!(!names_v2_keys(0));
+    v2(&member.cluster, "PUT", "/service/config?value=1");
+    assert!(names_v2_keys(1));
 }
 
 /// With a low `--snapshot-count`, the keys are in a raft snapshot. Otherwise they are in the WAL.
