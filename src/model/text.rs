@@ -10,6 +10,7 @@ use std::borrow::Cow;
 use std::fmt;
 use std::path::Path;
 
+use itertools::Itertools;
 use serde::{Deserialize, Serialize};
 use textwrap::{Options, WordSplitter};
 
@@ -221,6 +222,13 @@ pub fn shortened(text: &str, max: usize) -> String {
     }
     let half = max.saturating_sub(3) / 2;
     text.chars().take(half).chain("...".chars()).chain(text.chars().skip(length - half)).collect()
+}
+
+/// Returns a text such as `a, b, c, ...`, with at most three names.
+pub fn list_first(names: &[impl fmt::Display]) -> String {
+    const MAX_NAMES: usize = 3;
+    let more = if names.len() > MAX_NAMES { ", ..." } else { "" };
+    format!("{}{more}", names.iter().take(MAX_NAMES).join(", "))
 }
 
 /// Returns two lower-case digits for each byte.

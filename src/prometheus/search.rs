@@ -13,7 +13,7 @@ use super::response::Series;
 use crate::config::PrometheusSettings;
 use crate::model::endpoint::{Address, DEFAULT_CLIENT_PORT};
 use crate::model::metrics::SAME_START;
-use crate::model::text::{printable, shell_quoted, shortened};
+use crate::model::text::{list_first, printable, shell_quoted, shortened};
 use crate::model::units::time_between;
 use crate::model::{ClusterView, Endpoint, MemberId, MemberView};
 
@@ -151,10 +151,9 @@ fn only(found: Vec<ScrapedCluster>, which: &'static str) -> Result<Option<Scrape
     if found.len() < 2 {
         return Ok(found.into_iter().next());
     }
-    let names = found.iter().take(3).map(|cluster| &cluster.name).join(", ");
-    let more = if found.len() > 3 { ", ..." } else { "" };
+    let names = list_first(&found.iter().map(|cluster| &cluster.name).collect_vec());
     let selector = shell_quoted(&shortened(&found[0].selector, 300));
-    Err(PrometheusError::SeveralClusters { count: found.len(), which, names: names + more, selector })
+    Err(PrometheusError::SeveralClusters { count: found.len(), which, names, selector })
 }
 
 /// Returns the clusters that have a metric in `span` before `at`.

@@ -835,7 +835,7 @@ fn keep_own_db(own: &OwnMember) -> Change {
 }
 
 /// Returns the steps of etcd's own recovery, for data that `recover quorum` cannot keep.
-/// `wal_dir` is etcd's `--wal-dir`.
+/// They are choice A, and B is that command. `wal_dir` is etcd's `--wal-dir`.
 pub fn advise_force_new_cluster(evidence: &RepairEvidence, wal_dir: Option<&Path>) -> Change {
     let setup = OwnSetup { wal_dir: wal_dir.map(Path::to_owned), ..evidence.own.setup.clone() };
     let others = labels(started_members(evidence));
@@ -850,7 +850,8 @@ pub fn advise_force_new_cluster(evidence: &RepairEvidence, wal_dir: Option<&Path
         .then(harmless!("copy the data").by_shell(copy_command(&setup)))
         .then(Change::new("add --force-new-cluster to the settings of etcd"))
         .then(setup.installation.stopped().start_advice())
-        .then(Change::new(REMOVE_FORCE_FLAG).only_if("when it serves"));
+        .then(Change::new(REMOVE_FORCE_FLAG).only_if("after that start"))
+        .then(Change::new("put the copy back, and use B").only_if("if etcd does not serve (etcd#22686)"));
     if others.is_empty() {
         return steps;
     }

@@ -1,6 +1,6 @@
 //! The files in the data directory of a member, and their locks.
 
-use crate::host::files::{HostFiles, entries, has_extension};
+use crate::host::files::{HostFiles, entries, file_name, has_extension};
 use crate::host::settings::setup::EtcdSetup;
 use crate::os::files::{self};
 use crate::os::mounts;
@@ -50,6 +50,11 @@ pub(crate) fn wal_directory(host: &HostFiles, setup: &EtcdSetup, data: &DataDir)
         Some(path) => host.path(path),
         None => data.wal(),
     }
+}
+
+/// Returns whether the name is `INDEX.snap.db`.
+pub(super) fn is_received_snapshot(file: &Path) -> bool {
+    file_name(file).ends_with(".snap.db")
 }
 
 /// bbolt locks the database while it is open. The lock is also visible outside a container.

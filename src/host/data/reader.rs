@@ -6,9 +6,9 @@ use std::time::SystemTime;
 
 use itertools::Itertools;
 
-use super::directory::DataDir;
+use super::directory::{DataDir, is_received_snapshot};
 use super::full_disk::FullDiskReader;
-use crate::host::files::{entries, file_name, has_extension};
+use crate::host::files::{entries, has_extension};
 use crate::model::host::local_etcd::{DataReport, DbPosition, WalPosition};
 use crate::model::host::repair::PreviousDb;
 use crate::model::membership::MemberRecord;
@@ -80,18 +80,25 @@ impl DataReader {
 
     /// Returns the db of the member, or a valid `INDEX.snap.db` with later entries.
     /// That is a snapshot from the leader. etcd renames it to `db` when it applies it, or at its next start.
-    pub fn newest_database(&mut self, data: &DataDir) -> PathBuf {
-        let db = data.database();
-        let received =
-            entries(&data.member().join("snap")).filter(|file| file_name(file).ends_with(".snap.db"));
+    pub fn newest_database(&mut self, data: &DataDir, wal: &Path) -> PathBuf {
+        self.find_received_snapshot(data, wal).unwrap_or_else(|| data.database())
+    }
+
+    fn find_received_snapshot(&mut self, data: &DataDir, wal: &Path) -> Option<PathBuf> {
         // The names have the index in 16 hex digits.
-        let Some(newest) = received.max() else { return db };
-        let applied = |file: &Path| applied_index(&Snapshot::open(file).ok()?);
-        let is_newer = applied(&newest) > applied(&db);
-        if is_newer && !data.is_database_open().unwrap_or(true) && self.read_db(&newest).is_ok() {
-            return newest;
+        let received =
+            entries(&data.member().join("snap")).filter(|file| is_received_snapshot(file)).max()?;
+        if data.is_database_open().ok()? {
+            return None;
         }
-        db
+        // etcd opens the db first, so it does not start if that is impossible.
+        let in_db = applied_index(&Snapshot::open(&data.database()).ok()?);
+        let applied = self.read_db(&received).ok()?.applied?;
+        let is_left_over = self.read_wal(wal).is_ok_and(|wal| applied < wal.last_snapshot);
+        if is_left_over || Some(applied) <= in_db {
+            return None;
+        }
+        Some(received)
     }
 
     /// Verifies the whole db and the WAL. A file that cannot be read has no position and no damage.

@@ -99,7 +99,8 @@ pub fn read_repair_evidence(
         Some(restored) => MemberFiles { wal: &restored.path, report: None, ..files },
         None => files,
     };
-    let db = Snapshot::open(&reader.newest_database(files.data)).ok();
+    let db_path = reader.newest_database(files.data, files.wal);
+    let db = Snapshot::open(&db_path).ok();
     let members = db.as_ref().and_then(|db| stored_members(db).ok()).unwrap_or_default();
     let own = read_own_member(files, db.as_ref(), &members);
     let after_change = revision_after_change(memory, files.data, &own);
@@ -126,6 +127,7 @@ pub fn read_repair_evidence(
         files,
         memory,
         remembered,
+        db_path,
         old_databases: files.data.old_databases(),
         other_directories: other_member_directories(host, files.data, memory.data_dir.as_deref()),
     };
@@ -159,6 +161,8 @@ struct EvidenceSources<'a> {
     memory: &'a RememberedState,
     /// The cluster in `memory`, if it counts (rule 3).
     remembered: Option<&'a ClusterRecord>,
+    /// The file with the data of the member.
+    db_path: PathBuf,
     /// The db files that restores have moved aside, the newest first.
     old_databases: Vec<PathBuf>,
     /// The `member` directories that etcd does not use.
@@ -223,6 +227,7 @@ impl EvidenceSources<'_> {
         let unused_databases = in_directories
             .chain(renamed_databases(files.data))
             .chain(private_copies(&places))
+            .filter(|file| *file != self.db_path)
             .unique()
             .collect_vec();
         let identity = ClusterIdentity {

@@ -51,7 +51,10 @@ pub struct ReplayedWal {
     /// The raft index of the last write in the WAL.
     pub last_write: u64,
     pub entries: u64,
-    /// The deletes of ranges that the user has left out. They are not in `entries`.
+    /// The deletes of ranges that may not be committed.
+    #[serde(default)]
+    pub range_deletes: u64,
+    /// How many of those the user has left out. They are not in `entries`.
     #[serde(default)]
     pub skipped: u64,
     /// The revision after the replay, before it is raised.

@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use itertools::Itertools;
 use serde::{Deserialize, Serialize};
 
-use super::directory::{DataDir, is_database_open};
+use super::directory::{DataDir, is_database_open, is_received_snapshot};
 use crate::advice::installation::layout::USUAL_DATA_DIR;
 use crate::host::discovery::distribution::stored_setups;
 use crate::host::files::{HostFiles, file_name, modified_at, responding_entries};
@@ -153,12 +153,14 @@ fn subdirectories(path: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Returns files such as `member/snap/db.bak`. etcd's temporary files are valid, but incomplete.
+/// Returns files such as `member/snap/db.bak`, and snapshots from the leader.
+/// etcd's temporary files are valid, but incomplete.
 pub(super) fn renamed_databases(data: &DataDir) -> Vec<PathBuf> {
     let mut files = responding_entries(&data.member().join("snap")).collect_vec();
     files.retain(|file| {
         let name = file_name(file);
-        name.starts_with("db") && name != "db" && !name.contains("tmp") && is_unused(file)
+        let is_renamed = name.starts_with("db") && name != "db" && !name.contains("tmp");
+        (is_renamed || is_received_snapshot(file)) && is_unused(file)
     });
     files
 }

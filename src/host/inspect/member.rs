@@ -259,7 +259,7 @@ impl Inspection<'_> {
         let is_stopped = etcd.log.as_ref().is_some_and(|log| log.is_stopped);
         // A clean stop leaves a whole db. But a running etcd never reads its WAL, so it misses damage there.
         if !self.has_started && (!is_stopped || reader.has_damaged_wal(wal)) {
-            let newest = reader.newest_database(data);
+            let newest = reader.newest_database(data, wal);
             etcd.storage.report = Some(reader.read(&newest, wal));
         }
     }
@@ -371,7 +371,7 @@ pub fn inspect_files(data_dir: Option<&Path>, wal_dir: Option<&Path>) -> io::Res
                 None => data.wal(),
             };
             let mut reader = DataReader::default();
-            let newest = reader.newest_database(&data);
+            let newest = reader.newest_database(&data, &wal);
             etcd.storage.report = Some(reader.read(&newest, &wal));
         }
         etcd.storage.data_dir = Some(data.path);

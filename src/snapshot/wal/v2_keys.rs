@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::Read;
 use std::path::Path;
 
 use itertools::Itertools;
@@ -29,11 +30,11 @@ pub struct V2Keys {
 }
 
 /// Each path has the time of its expiry in nanoseconds since 1970.
-type Store = BTreeMap<String, u64>;
+type KeyExpiries = BTreeMap<String, u64>;
 
 /// Reads what is intact of the raft snapshots in `snap` and of the WAL.
 pub fn read_v2_keys(snap: &Path, wal: &Path) -> V2Keys {
-    let (start, mut store) = read_newest_store(snap).unwrap_or((RaftIndex(0), Store::new()));
+    let (start, mut store) = read_newest_store(snap).unwrap_or((RaftIndex(0), KeyExpiries::new()));
     let log = read_requests(wal, start, V2Request::read).unwrap_or_default();
     let mut synced_at = 0;
     for (index, request) in log.requests {
@@ -57,13 +58,13 @@ pub fn read_v2_keys(snap: &Path, wal: &Path) -> V2Keys {
 }
 
 /// `expires_at` is 0 without a TTL. The later expiry stays, because the put may have failed.
-fn put(store: &mut Store, path: String, expires_at: u64) {
+fn put(store: &mut KeyExpiries, path: String, expires_at: u64) {
     let expires_at = if expires_at == 0 { u64::MAX } else { expires_at };
     let stored = store.entry(path).or_default();
     *stored = expires_at.max(*stored);
 }
 
-fn delete(store: &mut Store, path: &str, is_recursive: bool) {
+fn delete(store: &mut KeyExpiries, path: &str, is_recursive: bool) {
     store.remove(path);
     if is_recursive {
         // `0` is the character after `/`.
@@ -74,7 +75,7 @@ fn delete(store: &mut Store, path: &str, is_recursive: bool) {
 /// `node` in etcd's package `v2store`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct V2Node {
+struct StoredNode {
     path: String,
     /// The year 1 means that it has no TTL.
     expire_time: Timestamp,
@@ -84,22 +85,25 @@ struct V2Node {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct V2Tree {
-    root: V2Node,
+struct StoredTree {
+    root: StoredNode,
 }
 
-fn read_newest_store(snap: &Path) -> Option<(RaftIndex, Store)> {
+fn read_newest_store(snap: &Path) -> Option<(RaftIndex, KeyExpiries)> {
     let paths = fs::read_dir(snap).ok()?.flatten().map(|entry| entry.path());
     let snapshots = paths.filter(|path| path.extension().is_some_and(|e| e == "snap")).sorted();
-    snapshots.rev().find_map(|path| read_store(&files::read(path).ok()?))
+    snapshots.rev().find_map(|path| read_store(&path))
 }
 
 /// The file is a `snappb.Snapshot` around a `raftpb.Snapshot`, whose data is the tree as JSON.
-fn read_store(file: &[u8]) -> Option<(RaftIndex, Store)> {
-    let snapshot = find_bytes(file, 2)?;
+/// It has no limit of size.
+fn read_store(path: &Path) -> Option<(RaftIndex, KeyExpiries)> {
+    let mut file = Vec::new();
+    files::open(path).ok()?.read_to_end(&mut file).ok()?;
+    let snapshot = find_bytes(&file, 2)?;
     let index = RaftIndex(integer(find_bytes(snapshot, 2)?, 2));
-    let tree: V2Tree = serde_json::from_slice(find_bytes(snapshot, 1)?).ok()?;
-    let mut store = Store::new();
+    let tree: StoredTree = serde_json::from_slice(find_bytes(snapshot, 1)?).ok()?;
+    let mut store = KeyExpiries::new();
     let mut open = vec![tree.root];
     while let Some(node) = open.pop() {
         if let Some(children) = node.children {
@@ -147,5 +151,29 @@ impl V2Request {
             b"SYNC" => Some(Self::Sync(integer(request, 15))),
             _ => None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protobuf::{bytes_field, varint_field};
+
+    #[test]
+    fn keys_of_a_large_raft_snapshot_are_counted() {
+        let node = |path: &str, children: &str| {
+            format!(r#"{{"Path":"{path}","ExpireTime":"0001-01-01T00:00:00Z","Children":{children}}}"#)
+        };
+        let root =
+            node("/", &format!(r#"{{"1":{}}}"#, node("/1", &format!(r#"{{"a":{}}}"#, node("/1/a", "null")))));
+        let tree = bytes_field(1, format!(r#"{{"Root":{root}}}"#));
+        let snapshot = [tree, bytes_field(2, varint_field(2, 7))].concat();
+        let file = [bytes_field(2, snapshot), bytes_field(9, vec![0; 17 << 20])].concat();
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("1.snap"), file).unwrap();
+        assert_eq!(
+            read_v2_keys(directory.path(), directory.path()),
+            V2Keys { count: 1, roots: vec!["/a".into()] }
+        );
     }
 }

@@ -59,7 +59,7 @@ impl RestoreChecks {
             checks.check_space(restore, &restore.data.path, restore.snapshot.size());
         }
         checks.check_wal_writes(restore);
-        checks.check_v2_keys(restore);
+        checks.check_v2_loss(restore);
         checks.check_uncommitted_deletes(restore);
         checks
     }

@@ -133,7 +133,7 @@ impl GuidedRecovery {
         let mut loss = vec![format!("Kept: {kept} of {source}."), "Lost: all later writes.".into()];
         if self.expected.revision.0 > 0 {
             let start = Revision(self.expected.revision.0.saturating_add(self.bump));
-            loss.push(describe_start(start, self.bump > 0, self.platform));
+            loss.push(describe_start(start, self.bump > 0, self.platform == Platform::Other));
         }
         let notes = RestoreNotes {
             loss,

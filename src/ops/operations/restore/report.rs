@@ -128,12 +128,13 @@ fn describe_loss(kept: &str, wal: &WalWrites) -> String {
 }
 
 /// Says with which revision and history etcd starts.
-pub(super) fn describe_start(revision: Revision, is_raised: bool, platform: Platform) -> String {
+/// `can_keep` says whether `--bump-revision 0` is possible.
+pub(super) fn describe_start(revision: Revision, is_raised: bool, can_keep: bool) -> String {
     let start = format!("etcd starts at revision {}", format_revision(revision));
     if !is_raised {
         return format!("{start}, with its history. You must restart all clients that watch keys.");
     }
-    let other_way = if platform == Platform::Other { " --bump-revision 0 turns that off." } else { "" };
+    let other_way = if can_keep { " To keep revision and history, add --bump-revision=0." } else { "" };
     format!("{start}, without history, so that watchers notice the change.{other_way}")
 }
 
@@ -153,7 +154,7 @@ impl RestoreReport {
         loss.extend(restore.describe_uncommitted());
         loss.extend(restore.describe_v2_loss());
         let is_raised = restore.bump().is_some();
-        loss.push(describe_start(restore.revision(), is_raised, restore.platform));
+        loss.push(describe_start(restore.revision(), is_raised, restore.can_keep_revision()));
         let replaces_data = restore.untouched_member.is_none() || restore.data.database().exists();
         if replaces_data {
             let directory = restore.data.restore_directory("ID");

@@ -81,7 +81,7 @@ impl Survivor {
     ) -> Result<Self, Refusal> {
         let is_resumed = is_old_db_moved_aside(data);
         let mut reader = DataReader::default();
-        let file = if is_resumed { data.path.join(LINK) } else { reader.newest_database(data) };
+        let file = if is_resumed { data.path.join(LINK) } else { reader.newest_database(data, wal) };
         let is_received = !is_resumed && file != data.database();
         let mut members = read_members(&file).map_err(|e| refuse_db(&e))?;
         let member_count = members.len();

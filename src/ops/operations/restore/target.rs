@@ -335,9 +335,18 @@ impl MemberRestore {
         Ok(())
     }
 
+    /// Returns whether another host or an earlier run has decided the revision.
+    const fn has_started(&self) -> bool {
+        self.request.restore_id.is_some()
+            || matches!(self.stage, RestoreStage::Prepared | RestoreStage::Replaced)
+    }
+
+    pub(super) fn can_keep_revision(&self) -> bool {
+        self.platform == Platform::Other && !self.has_started()
+    }
+
     fn check_bump_flag(&self) -> Result<(), RestoreError> {
-        let has_started = self.request.restore_id.is_some()
-            || matches!(self.stage, RestoreStage::Prepared | RestoreStage::Replaced);
+        let has_started = self.has_started();
         if self.request.keeps_revision && self.platform != Platform::Other {
             return Err(RestoreError::KubernetesNeedsBump);
         }

@@ -65,35 +65,50 @@ impl MemberRestore {
         if !others.is_empty() {
             lines.push(format!("Applied: {others}. Such a write {DOUBT}."));
         }
-        let has_range_delete = self.uncommitted.range_deletes().next().is_some();
-        if has_range_delete && self.request.recovery.uncommitted_deletes.is_some() {
-            let verb = if replayed.skipped > 0 { "Skipped" } else { "Applied" };
-            let deletes = self.uncommitted.describe_range_deletes();
-            lines.push(format!("{verb}: {deletes}. It {DOUBT}."));
-        } else if replayed.skipped > 0 {
-            lines.push("Skipped: the uncommitted deletes of ranges, as an earlier run has decided.".into());
+        let verb = if replayed.skipped > 0 { "Skipped" } else { "Applied" };
+        if self.find_final_choice().is_some() {
+            lines.push(format!("{verb}: the uncommitted deletes of ranges, as an earlier run has decided."));
+        } else if replayed.range_deletes > 0 && self.request.recovery.uncommitted_deletes.is_some() {
+            lines.push(format!("{verb}: {}. It {DOUBT}.", self.uncommitted.describe_range_deletes()));
         }
         lines
     }
+
+    /// Returns the choice of an interrupted run that has moved the WAL aside.
+    fn find_final_choice(&self) -> Option<DeleteChoice> {
+        let WalWrites::Replayed(replayed) = self.wal_writes else { return None };
+        if !self.request.survivor.as_ref()?.is_resumed || replayed.range_deletes == 0 {
+            return None;
+        }
+        Some(if replayed.skipped > 0 { DeleteChoice::Skip } else { DeleteChoice::Apply })
+    }
+}
+
+fn recover_with(restore: &MemberRestore, text: &'static str, choice: DeleteChoice) -> Change {
+    let flags = RecoveryFlags { uncommitted_deletes: Some(choice), ..restore.request.recovery };
+    Change::new(text).by_etcdtop(restore.arguments_with(flags))
 }
 
 impl RestoreChecks {
     /// It must follow the other checks that can block: their steps may make the choice needless.
     pub(super) fn check_uncommitted_deletes(&mut self, restore: &MemberRestore) {
+        if let Some(earlier) = restore.find_final_choice()
+            && restore.request.recovery.uncommitted_deletes.is_some_and(|choice| choice != earlier)
+        {
+            let reason = format!("an earlier run has made the new data with --uncommitted-deletes={earlier}");
+            let finish = recover_with(restore, "finish that run, which keeps the old data", earlier);
+            return self.block(reason, finish.measured().with_flags(&restore.request.connection));
+        }
         let Some(reason) = restore.describe_open_choice() else { return };
         if self.has_block() {
             return self.warn(reason);
         }
-        let with = |text: &str, choice| {
-            let flags = RecoveryFlags { uncommitted_deletes: Some(choice), ..restore.request.recovery };
-            Change::new(text.to_owned()).by_etcdtop(restore.arguments_with(flags))
-        };
         let choices = vec![
-            with("skip that entry, which keeps the keys", DeleteChoice::Skip),
-            with("apply it, which deletes the keys", DeleteChoice::Apply),
+            recover_with(restore, "skip that entry, which keeps the keys", DeleteChoice::Skip),
+            recover_with(restore, "apply it, which deletes the keys", DeleteChoice::Apply),
         ];
         let next =
-            Change::from(harmless!("choose only one: in doubt A, because you can delete the keys later"));
+            Change::from(harmless!("choose A if you are not sure, because you can delete the keys later"));
         self.block(reason, next.then_one_of(choices).measured().with_flags(&restore.request.connection));
         self.needs_only_choice = true;
     }

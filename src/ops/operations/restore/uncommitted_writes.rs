@@ -6,12 +6,11 @@ use std::hash::{BuildHasher, RandomState};
 use itertools::Itertools;
 
 use crate::model::keys::prefix_end;
-use crate::model::text::{printable_key, shortened};
+use crate::model::text::{list_first, printable_key, shortened};
 use crate::model::units::quantity;
 use crate::model::{RaftIndex, Revision};
 use crate::snapshot::{DeletedRange, Snapshot, WalWrite, WriteKind, visit_changes};
 
-const MAX_NAMED_KEYS: usize = 3;
 const MAX_KEY_LENGTH: usize = 60;
 
 #[derive(Default)]
@@ -79,11 +78,6 @@ fn describe_range(range: &DeletedRange) -> String {
     } else {
         format!("the keys from {start} to {}", describe_key(&range.end))
     }
-}
-
-fn list_first(names: &[String]) -> String {
-    let more = if names.len() > MAX_NAMED_KEYS { ", ..." } else { "" };
-    format!("{}{more}", names.iter().take(MAX_NAMED_KEYS).join(", "))
 }
 
 /// Returns the number of keys that the ranges have at `revision`.

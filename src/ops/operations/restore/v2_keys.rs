@@ -3,17 +3,14 @@
 //! A restore names them in its plan. `recover quorum` is refused without `--skip-v2-keys`, because etcd's own
 //! `--force-new-cluster` keeps them. etcd 3.6 and later cannot have such keys.
 
-use itertools::Itertools;
-
 use super::check_list::RestoreChecks;
 use super::request::RecoveryFlags;
 use super::target::MemberRestore;
 use super::wal_writes::WalWrites;
 use crate::advice::change::{Change, harmless};
+use crate::model::text::list_first;
 use crate::model::units::quantity;
 use crate::snapshot::{Snapshot, V2Keys, needed_release, read_v2_keys};
-
-const MAX_NAMED_ROOTS: usize = 3;
 
 impl MemberRestore {
     pub(super) fn find_v2_keys(&mut self) {
@@ -44,28 +41,27 @@ impl MemberRestore {
         if keys.count == 0 {
             return None;
         }
-        let roots = keys.roots.iter().take(MAX_NAMED_ROOTS).join(", ");
-        let more = if keys.roots.len() > MAX_NAMED_ROOTS { ", ..." } else { "" };
-        Some(format!("{} of the v2 API ({roots}{more})", quantity(keys.count, "key")))
+        Some(format!("{} of the v2 API ({})", quantity(keys.count, "key"), list_first(&keys.roots)))
     }
 }
 
 impl RestoreChecks {
     /// It must follow the checks of the other members: `--force-new-cluster` checks nothing.
-    pub(super) fn check_v2_keys(&mut self, restore: &MemberRestore) {
+    pub(super) fn check_v2_loss(&mut self, restore: &MemberRestore) {
         let request = &restore.request;
         if !request.is_recovery() || request.recovery.skips_v2_keys || self.has_block() {
             return;
         }
         let Some(keys) = restore.describe_v2_keys() else { return };
         let flags = RecoveryFlags { skips_v2_keys: true, ..request.recovery };
-        let skip = Change::new("recover without them").by_etcdtop(restore.arguments_with(flags));
+        let skip = Change::new("recover without the v2 keys").by_etcdtop(restore.arguments_with(flags));
         let has_unusable_wal = matches!(&restore.wal_writes, WalWrites::Lost(loss) if loss.is_minimum);
         let next = if has_unusable_wal {
             skip.only_if("if you accept that loss")
         } else {
-            let choose =
-                harmless!("choose only one: A keeps them but can drop the last write, and B loses them");
+            let choose = harmless!(
+                "choose only one: A keeps the v2 keys but can lose the last write, and B loses the v2 keys"
+            );
             let choices = vec![self.old_cluster.force_new_cluster.clone(), skip];
             Change::from(choose).then_one_of(choices).measured()
         };

@@ -143,6 +143,7 @@ impl MemberRestore {
             db_hash: self.status.hash,
             last_write: wal.last_write.0,
             entries: entries.saturating_sub(skipped.len() as u64),
+            range_deletes: self.uncommitted.range_deletes().count() as u64,
             skipped: skipped.len() as u64,
             revision: status.revision,
             committed_revision: self.find_committed_revision(wal, &copy, status.revision).await,

@@ -91,19 +91,14 @@ async fn restore_continues_after_a_kill_at_each_step() {
 #[ignore = "make test-guards: slow"]
 async fn recovery_on_a_host_without_a_unit_continues_after_a_kill_at_each_step() {
     let host = RestoreHost::new();
-    let library = host.path("signal.so");
-    compile_library("signal_after_rename.c", &library);
     let (mut cluster, mut client) = cluster_with_leader_m1(&host, NEWEST, NO_COMMITS).await;
     put_keys(&mut client).await;
     (0..3).for_each(|member| cluster.kill(member));
-    let number = Signal::KILL.as_raw().to_string();
-    let preload = [("LD_PRELOAD", library.to_str().unwrap()), ("RENAME_SIGNAL", &number)];
     let member = cluster.directory().join("m1/member");
 
     let mut has_data = Vec::new();
     for _ in 0..3 {
-        let output = host.run(&format!("{} --confirm=m1", recover(&cluster)), &preload);
-        assert_eq!(output.code, -1, "{}", output.all());
+        host.kill_after_rename(&recover(&cluster));
         has_data.push(member.exists());
     }
     assert_eq!(has_data, [true, false, true]);

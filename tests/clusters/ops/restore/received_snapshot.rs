@@ -7,8 +7,8 @@ use etcd_client::Client;
 use etcdtop::sandbox::SandboxOptions;
 use etcdtop::snapshot::{Snapshot, applied_index, read_wal};
 
-use super::RestoreHost;
 use super::recovery::{WRITES, commit_db, count_keys, data_of, put_keys, recover};
+use super::{RestoreHost, retry};
 use crate::common::run::json;
 use crate::common::{clean_command, wait_for};
 use crate::support::cluster::{NEWEST, TestCluster};
@@ -30,7 +30,7 @@ async fn receive_snapshot(host: &RestoreHost) -> Crash {
     let (member, before) = (data_of(&cluster).join("member"), host.path("before"));
     assert!(clean_command("cp").arg("-a").args([&member, &before]).status().unwrap().success());
     let mut client = Client::connect([cluster.members()[1].client.raw()], None).await.unwrap();
-    while client.put("leader", "", None).await.is_err() {}
+    retry(&cluster, &["put", "after the election", ""]);
     put_keys(&mut client).await;
     // etcd 3.6 and later shorten the log in memory only every 100 entries.
     for _ in 0..120 {
@@ -64,6 +64,16 @@ async fn received_snapshot_is_used_as_etcd_does() {
     assert_eq!(json(&host.confirm(&recover(&cluster), 0))["wal_entries_lost"], 0);
     cluster.restart(0).unwrap();
     assert_eq!(count_keys(&cluster, &[]), WRITES);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn received_snapshot_does_not_hide_a_damaged_db() {
+    let host = RestoreHost::new();
+    let Crash { cluster, member, .. } = receive_snapshot(&host).await;
+    undo_rename(&member, &member);
+    fs::write(member.join("snap/db"), [0xff; 16_384]).unwrap();
+    let diagnosis = host.run(&format!("diagnose --data-dir={} -o json", data_of(&cluster).display()), &[]);
+    assert_eq!(diagnosis.code, 2, "{}", diagnosis.all());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,7 +9,7 @@ use etcdtop::snapshot::{Snapshot, cluster_release, sample_writes};
 use serde_json::Value;
 
 use super::{RestoreHost, retry};
-use crate::common::process::install;
+use crate::common::process::{compile_library, install};
 use crate::common::run::{RunOutput, run_with};
 use crate::common::{clean_command, wait_for};
 use crate::support::cluster::{TestCluster, binaries};
@@ -36,6 +36,17 @@ impl RestoreHost {
         let output = self.run(&format!("{arguments} --confirm=m1 -o json"), &[]);
         assert_eq!(output.code, code, "{}", output.all());
         output
+    }
+
+    /// Works like [`Self::confirm`], but the program is killed after its first rename.
+    pub fn kill_after_rename(&self, arguments: &str) {
+        let library = self.path("signal.so");
+        if !library.exists() {
+            compile_library("signal_after_rename.c", &library);
+        }
+        let preload = [("LD_PRELOAD", library.to_str().unwrap()), ("RENAME_SIGNAL", "9")];
+        let output = self.run(&format!("{arguments} --confirm=m1"), &preload);
+        assert_eq!(output.code, -1, "{}", output.all());
     }
 
     pub fn run(&self, arguments: &str, variables: &[(&str, &str)]) -> RunOutput {

@@ -5,7 +5,8 @@ use etcdtop::snapshot::read_wal;
 
 use super::RestoreHost;
 use super::recovery::{
-    NO_COMMITS, WRITES, cluster_with_leader_m1, commands, commit_db, count_keys, data_of, put_keys, recover,
+    NO_COMMITS, WRITES, cluster_with_leader_m1, commands, commit_db, count_keys, data_of, last_command,
+    put_keys, recover,
 };
 use super::single_member::SingleMember;
 use crate::common::pty::Pty;
@@ -76,6 +77,22 @@ async fn delete_of_a_prefix_in_a_transaction_is_applied_only_on_request() {
     let [_, apply] = commands(&refusal)[..] else { panic!("{}", refusal.err) };
     assert_eq!(json(&host.confirm(apply, 0))["wal_entries_skipped"], 0);
     assert_eq!(keys_after_start(&mut cluster), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: slow"]
+async fn choice_can_change_only_until_the_old_data_is_moved_aside() {
+    let host = RestoreHost::new();
+    let mut cluster = cluster_with(&host, NEWEST, &[Write::DeletePrefix]).await;
+    let with = |choice: &str| format!("{} --uncommitted-deletes={choice}", recover(&cluster));
+    // The first rename of a run completes its new data, and the second moves the old data aside.
+    for choice in ["apply", "skip", "skip"] {
+        host.kill_after_rename(&with(choice));
+    }
+    assert!(!data_of(&cluster).join("member").exists());
+    let refusal = host.confirm(&with("apply"), 3);
+    host.confirm(last_command(&refusal), 0);
+    assert_eq!(keys_after_start(&mut cluster), WRITES);
 }
 
 #[tokio::test(flavor = "multi_thread")]
