@@ -7,7 +7,7 @@
 //! changed is never removed.
 //!
 //! Ten files stay. The later files of an incident are removed before the first file of any incident.
-//! A file is a later one if the previous file of its cluster is less than a day older, and has no end.
+//! A file is a later one if the previous file of its cluster is less than a day older, or an hour if it has an end.
 //! The name says whether the dashboard has seen a start or an end.
 //!
 //! Example: a dashboard sees the start of an outage, and is opened ten more times during it. The second file goes.
@@ -30,6 +30,8 @@ const START_MARK: &str = "-start";
 const END_MARK: &str = "-end";
 /// After a longer time without a recording, a critical state counts as a new incident.
 const MAX_PAUSE: Duration = Duration::from_hours(24);
+/// An outage can come and go, so its end counts only after this time.
+const MAX_PAUSE_AFTER_END: Duration = Duration::from_hours(1);
 
 /// What a dashboard has seen of an incident, besides its middle.
 #[derive(Clone, Copy, Debug, Default)]
@@ -126,7 +128,8 @@ impl SavedHour {
     fn pause_after(&self, earlier: &[Self]) -> Option<Duration> {
         let previous = earlier.iter().rfind(|other| other.cluster == self.cluster)?;
         let pause = self.saved_at.duration_since(previous.saved_at).ok()?;
-        if previous.coverage.has_end || pause >= MAX_PAUSE {
+        let max_pause = if previous.coverage.has_end { MAX_PAUSE_AFTER_END } else { MAX_PAUSE };
+        if pause >= max_pause {
             return None;
         }
         Some(pause)
@@ -198,7 +201,7 @@ mod tests {
             write(directory.path().join(format!("{name}.copy")), 1),
             write(marked_path(&directory.path().join("changed.etcdtop"), WHOLE, b"other contents"), 1),
         ];
-        let saved: Vec<_> = (100..112).map(|minute| save_at(&directory, "prod", WHOLE, minute)).collect();
+        let saved: Vec<_> = (3..15).map(|hour| save_at(&directory, "prod", WHOLE, hour * 60)).collect();
         let with_wrong_clock = save_at(&directory, "prod", WHOLE, 2);
         let mut expected = [&saved[3..], &of_user, &[with_wrong_clock]].concat();
         let mut left = Directory::open(directory.path()).unwrap().entries().unwrap();
@@ -208,10 +211,12 @@ mod tests {
     }
 
     #[test]
-    fn first_file_stays_if_each_dashboard_finds_the_fault_only_after_some_polls() {
-        let directory = tempfile::tempdir().unwrap();
-        let saved: Vec<_> = (0..11).map(|minute| save_at(&directory, "prod", START, minute)).collect();
-        assert_eq!(saved.iter().filter(|file| !file.exists()).collect::<Vec<_>>(), [&saved[1]]);
+    fn first_file_stays_if_each_dashboard_sees_a_start_or_also_an_end() {
+        for coverage in [START, WHOLE] {
+            let directory = tempfile::tempdir().unwrap();
+            let saved: Vec<_> = (0..11).map(|minute| save_at(&directory, "prod", coverage, minute)).collect();
+            assert_eq!(saved.iter().filter(|file| !file.exists()).collect::<Vec<_>>(), [&saved[1]]);
+        }
     }
 
     #[test]
@@ -226,7 +231,7 @@ mod tests {
             ("prod", MIDDLE, 2 * DAY, MIDDLE),
             ("prod", MIDDLE, 2 * DAY + 600, MIDDLE),
             ("prod", START, 2 * DAY + 656, END),
-            ("prod", MIDDLE, 2 * DAY + 712, MIDDLE),
+            ("prod", MIDDLE, 2 * DAY + 772, MIDDLE),
         ] {
             first_files.push(save_at(&directory, cluster, first, minute));
             for later in 1..=10 {
