@@ -148,6 +148,22 @@ async fn drill_knows_its_cluster_by_any_address() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn drill_believes_its_cluster_more_than_a_similar_address() {
+    let (mut prod, pay) = two_clusters(|| vec![(free_port(), "127.0.0.1:1".into())]).await;
+    let laptop = Laptop::new(&prod, &pay);
+    let localhost = prod.endpoints_text().replace("127.0.0.1", "localhost");
+    fs::write(laptop.config(), format!("[contexts.local]\nendpoints = ['{localhost}']\n")).unwrap();
+    prod.etcdctl(&["put", "key", "of the first cluster"]);
+    prod.etcdctl(&["snapshot", "save", laptop.0.path().join("a.db").to_str().unwrap()]);
+    prod.kill(0);
+    prod.delete_data(0).unwrap();
+    prod.restart(0).unwrap();
+    prod.wait_ready(wait_timeout()).await.unwrap();
+    prod.etcdctl(&["put", "key", "of the second cluster"]);
+    laptop.run(&format!("--context=local snapshot drill {}", laptop.0.path().display()), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn restore_of_a_wiped_cluster_is_not_advised_from_another_context_with_its_id() {
     // A single member never connects to its peer URL.
     let (mut prod, pay) = two_clusters(|| vec![(free_port(), "127.0.0.1:1".into())]).await;

@@ -8,6 +8,7 @@
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
+use std::ops::Deref;
 use std::path::Path;
 
 use color_eyre::Result;
@@ -96,9 +97,8 @@ impl Context {
         let own = saved.iter().filter(|s| s.metadata.is_some() && self.has_saved(s));
         let peer_urls: BTreeSet<_> = own.flat_map(|s| MemberUrls::read(s).peer).collect();
         let cluster = LazyCell::new(|| ContextCluster::find(global));
-        let position = saved.iter().position(|s| {
-            self.has_saved(s) || (s.context().is_none() && (self.has_urls(s, &peer_urls) || cluster.has(s)))
-        });
+        let position =
+            saved.iter().position(|s| self.has_saved(s) || self.may_drill(s, &peer_urls, &cluster));
         let name = printable(&self.name);
         let Some(position) = position else {
             bail!(
@@ -114,23 +114,35 @@ impl Context {
         Ok(&saved[position].path)
     }
 
-    fn has_urls(&self, saved: &SavedSnapshot, peer_urls: &BTreeSet<String>) -> bool {
-        let mut urls = MemberUrls::read(saved);
-        let other_spellings = urls.client.iter().filter_map(|url| other_spelling_of_localhost(url));
-        urls.client.extend(other_spellings.collect::<Vec<_>>());
+    /// `peer_urls` are those in the snapshots of this context.
+    fn may_drill(
+        &self,
+        saved: &SavedSnapshot,
+        peer_urls: &BTreeSet<String>,
+        cluster: &impl Deref<Target = ContextCluster>,
+    ) -> bool {
+        if saved.context().is_some() {
+            return false;
+        }
+        let urls = MemberUrls::read(saved);
         // A file that cannot be read may be the newest of this cluster.
-        urls.peer.is_empty() || !urls.peer.is_disjoint(peer_urls) || self.has_endpoint(&urls)
+        if urls.peer.is_empty() || !urls.peer.is_disjoint(peer_urls) || self.has_endpoint(&urls) {
+            return true;
+        }
+        if cluster.members.is_empty() {
+            return self.has_loopback_port(&urls);
+        }
+        Snapshot::open(&saved.path)
+            .is_ok_and(|file| is_of_cluster(&file, &cluster.members, cluster.record.as_ref()))
     }
-}
 
-fn other_spelling_of_localhost(url: &str) -> Option<String> {
-    let url = Endpoint::parse(url).ok()?;
-    let other = match url.host() {
-        "localhost" => "127.0.0.1",
-        "127.0.0.1" | "::1" => "localhost",
-        _ => return None,
-    };
-    Some(format!("{other}:{}", url.tcp_port()?))
+    /// `localhost` and `127.0.0.1` are the same address.
+    fn has_loopback_port(&self, urls: &MemberUrls) -> bool {
+        let clients = urls.client.iter().filter_map(|url| Endpoint::parse(url).ok());
+        let ports: Vec<_> = clients.filter(Endpoint::is_loopback).filter_map(|url| url.tcp_port()).collect();
+        let own = self.endpoints.iter().filter(|endpoint| endpoint.is_loopback());
+        own.filter_map(Endpoint::tcp_port).any(|port| ports.contains(&port))
+    }
 }
 
 /// Names the first file, and counts the others.
@@ -173,12 +185,6 @@ impl ContextCluster {
         }
         let members = view.members.iter().filter_map(|m| m.id).collect();
         Ok(Self { members, record: SnapshotLister::new(poller.handle()).record().await })
-    }
-
-    fn has(&self, saved: &SavedSnapshot) -> bool {
-        !self.members.is_empty()
-            && Snapshot::open(&saved.path)
-                .is_ok_and(|file| is_of_cluster(&file, &self.members, self.record.as_ref()))
     }
 }
 
