@@ -103,6 +103,18 @@ fn survivor_of_a_lost_quorum_saves_without_the_mount() {
 }
 
 #[test]
+fn member_with_a_deleted_db_saves_without_the_mount() {
+    let cluster = EtcdHosts::start_members(1);
+    let m1 = &cluster.hosts[0];
+    prepare(m1);
+    m1.run("rm /var/lib/etcd/member/snap/db");
+    m1.try_run("etcdtop snapshot save /var/link/a.db")
+        .expect_code(0)
+        .expect_text("/mnt/my backup is in /etc/fstab");
+    m1.run("etcdtop snapshot verify /var/link/a.db");
+}
+
+#[test]
 fn dashboard_saves_only_after_the_mount() {
     let cluster = EtcdHosts::start_members(1);
     let m1 = &cluster.hosts[0];

@@ -9,8 +9,9 @@ use super::source::has_no_leader;
 use crate::advice::change::Change;
 use crate::advice::next_step::NextStep;
 use crate::host::{HostFiles, may_share_disk_with_etcd, missing_mount};
+use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::text::quoted_path;
-use crate::model::{ClusterEvidence, MemberView};
+use crate::model::{AlarmKind, ClusterEvidence, MemberView};
 use crate::snapshot::{DirectoryError, DirectorySpace, FstabEntry, RiskyOperation, check_directory};
 
 /// Like [`space_on_disk`], but the directory needs its mount.
@@ -25,14 +26,19 @@ pub fn space_on_disk(directory: &Path) -> Result<DirectorySpace, DirectoryError>
     Ok(DirectorySpace { can_be_filled: !may_share_disk_with_etcd(&HostFiles::this(), directory), ..space })
 }
 
-/// Returns whether the snapshot is the first step after a lost quorum, or of a plan that ends NOSPACE.
+/// Returns whether the snapshot saves data that is in danger, or is a step of a plan that ends NOSPACE.
 /// `before` is the operation that follows it.
 pub(super) fn is_needed_for_repair(
     view: &ClusterEvidence,
     source: &MemberView,
     before: Option<RiskyOperation>,
 ) -> bool {
-    has_no_leader(view, source) || (before.is_some() && view.has_no_space())
+    if has_no_leader(view, source) || view.local_etcd_of(source).is_some_and(LocalEtcd::has_deleted_db) {
+        return true;
+    }
+    let is_corrupt = view.alarm_member_ids(AlarmKind::Corrupt).next().is_some();
+    let is_split = view.members.iter().any(|m| m.separate.is_some());
+    is_corrupt || is_split || (before.is_some() && view.has_no_space())
 }
 
 pub(super) fn advise_on_missing_mount(entry: &FstabEntry) -> NextStep {
