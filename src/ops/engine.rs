@@ -71,14 +71,15 @@ impl<C: ClusterApi> Engine<'_, C> {
             let view = self.cluster.refresh_view(PollScope::Status).await;
             self.plan.missing.extend(find_full_quota(&view, options));
         }
+        // Of two problems, the result names the first.
+        if let Some(reason) = self.late_move_failure.take() {
+            rolling.finish(OperationOutcome::Failed(reason));
+        }
         if !self.plan.missing.is_empty() {
             rolling.finish(OperationOutcome::CheckFailed(sentence!(
                 "partly done: {}",
                 Sentence::join(&self.plan.missing, "; ")
             )));
-        }
-        if let Some(reason) = self.late_move_failure.take() {
-            rolling.finish(OperationOutcome::Failed(reason));
         }
         rolling.worst.unwrap_or(OperationOutcome::Done)
     }

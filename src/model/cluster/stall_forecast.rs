@@ -19,8 +19,8 @@ const USUAL_RATE: f64 = 100.0 * 1024.0 * 1024.0;
 const MAX_RATE: f64 = 8.0 * USUAL_RATE;
 /// Beyond this growth of the db, no measurement is scaled. The stall of a small db may have had another cause.
 const MAX_GROWTH: f64 = 4.0;
-/// A long stall can refuse the job that would measure it again, so it must expire.
-const MAX_MEASUREMENT_AGE: Duration = Duration::from_hours(30 * 24);
+/// A long stall can refuse the job that would measure it again, so it must expire. A monthly job still has it.
+const MAX_MEASUREMENT_AGE: Duration = Duration::from_hours(45 * 24);
 /// The time for a smaller db does not depend on its size. bbolt also grows a file in such steps.
 const MIN_SIZE: Bytes = Bytes(16 << 20);
 /// Calls of fsync for an empty db: etcd commits the old file, and creates, commits and opens the new one.
@@ -256,7 +256,7 @@ mod tests {
 
     #[test]
     fn measurement_of_any_source_expires() {
-        for (days, expected) in [(7, 200), (29, 200), (31, 20)] {
+        for (days, expected) in [(7, 200), (31, 200), (46, 20)] {
             let dated =
                 [StallSource::Journal, StallSource::Log].map(|s| past(s, days * 24, 200_000, Some(2_000)));
             let counter =

@@ -288,7 +288,7 @@ pub(super) fn check_v2_keys(settings: &Settings, args: &SaveArgs, store: Option<
         return None;
     }
     let export = Change::new("export them with GET /v2/keys?recursive=true, or move them to v3");
-    let skip = Change::new(SKIP).only_if("if the next saves may lack them");
+    let skip = Change::new(SKIP).only_if("if this job need not save them");
     Some(Refusal::new(
         "the cluster has keys of the v2 API, and no snapshot has them. Keep this one: it has all v3 keys. It is \
          not a full backup, so the exit code is 1",

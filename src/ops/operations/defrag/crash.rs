@@ -53,9 +53,8 @@ pub fn describe_crash(evidence: &ClusterEvidence, m: &MemberView, release: Relea
     let mut start = harmless!("start etcd");
     // Under NOSPACE no write reaches the member, so it can still respond.
     if m.state.is_responding() {
-        reason =
-            sentence!("{} will be down after its next read or write, unless it was restarted: {defect}", m);
-        start = Change::new("restart etcd").only_if("if it was not restarted");
+        reason = sentence!("{} still responds, but needs a restart: {defect}", m);
+        start = Change::new("restart etcd").only_if("if it has not restarted by itself");
     }
     let next = Change::new("free space there")
         .only_if("if its data disk is full")

@@ -100,9 +100,12 @@ pub fn can_move_leader(view: &ClusterView) -> bool {
 pub fn refuse_unmoved_leader(evidence: &ClusterEvidence, leader: &MemberView) -> Refusal {
     let again = format!("defrag --member={}", leader.argument());
     let accept = evidence.connection.etcdtop(&format!("{again} --move-leader=false"));
-    let next = diagnose(evidence)
-        .then(harmless!("try again").by_shell(evidence.connection.etcdtop(&again)))
-        .then(Change::new("defragment it as the leader").by_shell(accept).only_if("if leases may expire"));
+    let next =
+        diagnose(evidence).then(harmless!("try again").by_shell(evidence.connection.etcdtop(&again))).then(
+            Change::new("defragment it as the leader")
+                .by_shell(accept)
+                .only_if("if you accept that leases can expire"),
+        );
     Refusal::new(
         sentence!("the leader {} could not be moved, and its stall could make leases expire", leader),
         next,

@@ -74,7 +74,7 @@ async fn stall_beyond_the_probe_needs_the_flag_that_the_steps_name() {
     run(&host, 0, &format!("{etcdtop} defrag --dry-run {FLAG}"));
     // Only the refused job could renew that measurement.
     let clock = MovedClock::new();
-    for (days, exit_code) in [(7, 3), (31, 0)] {
+    for (days, exit_code) in [(7, 3), (46, 0)] {
         let [(_, library), (name, offset)] = clock.env(Timestamp::now() + Duration::from_hours(days * 24));
         host.write_file("/etc/clock.so", std::fs::read(library).unwrap(), 0o755, 0);
         run(
