@@ -835,27 +835,23 @@ fn keep_own_db(own: &OwnMember) -> Change {
 }
 
 /// Returns the steps of etcd's own recovery, for data that `recover quorum` cannot keep.
-/// They are choice A, and B is that command. `wal_dir` is etcd's `--wal-dir`.
+/// The step before them must be that command. `wal_dir` is etcd's `--wal-dir`.
 pub fn advise_force_new_cluster(evidence: &RepairEvidence, wal_dir: Option<&Path>) -> Change {
     let setup = OwnSetup { wal_dir: wal_dir.map(Path::to_owned), ..evidence.own.setup.clone() };
     let others = labels(started_members(evidence));
     let mut steps = Change::default();
     if !others.is_empty() {
-        steps = steps.then(harmless!("keep etcd stopped on {}", &others));
+        steps = steps.then(harmless!("keep etcd stopped on {}", others));
     }
     if evidence.own.is_running {
         steps = steps.then(stop_etcd_step(&setup.installation));
     }
-    steps = steps
+    steps
         .then(harmless!("copy the data").by_shell(copy_command(&setup)))
         .then(Change::new("add --force-new-cluster to the settings of etcd"))
         .then(setup.installation.stopped().start_advice())
         .then(Change::new(REMOVE_FORCE_FLAG).only_if("after that start"))
-        .then(Change::new("put the copy back, and use B").only_if("if etcd does not serve (etcd#22686)"));
-    if others.is_empty() {
-        return steps;
-    }
-    steps.then(diagnose_on(others, "get the steps to join the new cluster"))
+        .then(Change::new("put the copy back, and do step 1").only_if("if etcd does not serve (etcd#22686)"))
 }
 
 /// Returns `best`, and the files that the operator may prefer.

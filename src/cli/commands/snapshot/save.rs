@@ -288,9 +288,9 @@ pub(super) fn check_v2_keys(settings: &Settings, args: &SaveArgs, store: Option<
         return None;
     }
     let export = Change::new("export them with GET /v2/keys?recursive=true, or move them to v3");
-    let skip = Change::new(SKIP).only_if("if this job need not save them");
+    let skip = Change::new(SKIP).only_if("if your backups do not need them");
     Some(Refusal::new(
-        "the cluster has keys of the v2 API, and no snapshot has them. Keep this one: it has all v3 keys. It is \
+        "the snapshot lacks the keys of the v2 API, which etcd cannot save. Keep the file: it has all v3 keys. It is \
          not a full backup, so the exit code is 1",
         export.only_if("if you need the v2 keys").then(skip),
     ))

@@ -15,12 +15,12 @@ use super::request::{DeleteChoice, RecoveryFlags};
 use super::target::MemberRestore;
 use super::uncommitted_writes::count_keys;
 use super::wal_writes::WalWrites;
-use crate::advice::change::{Change, harmless};
+use crate::advice::change::Change;
 use crate::model::RaftIndex;
 use crate::model::host::local_etcd::WalPosition;
 use crate::snapshot::read_writes;
 
-const DOUBT: &str = "may have been acknowledged, or have timed out without a commit";
+const DOUBT: &str = "may not be committed, but may have been acknowledged";
 
 impl MemberRestore {
     pub(super) fn find_uncommitted_writes(&mut self, wal: WalPosition, applied: RaftIndex) -> io::Result<()> {
@@ -103,13 +103,12 @@ impl RestoreChecks {
         if self.has_block() {
             return self.warn(reason);
         }
-        let choices = vec![
-            recover_with(restore, "skip that entry, which keeps the keys", DeleteChoice::Skip),
-            recover_with(restore, "apply it, which deletes the keys", DeleteChoice::Apply),
-        ];
-        let next =
-            Change::from(harmless!("choose A if you are not sure, because you can delete the keys later"));
-        self.block(reason, next.then_one_of(choices).measured().with_flags(&restore.request.connection));
+        let skip = recover_with(restore, "skip that entry", DeleteChoice::Skip);
+        let apply = recover_with(restore, "apply it instead", DeleteChoice::Apply);
+        let next = skip
+            .only_if("to keep the keys, or if you are not sure")
+            .then(apply.only_if("to delete the keys"));
+        self.block(reason, next.with_flags(&restore.request.connection));
         self.needs_only_choice = true;
     }
 

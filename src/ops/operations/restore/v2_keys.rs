@@ -7,7 +7,7 @@ use super::check_list::RestoreChecks;
 use super::request::RecoveryFlags;
 use super::target::MemberRestore;
 use super::wal_writes::WalWrites;
-use crate::advice::change::{Change, harmless};
+use crate::advice::change::Change;
 use crate::model::text::list_first;
 use crate::model::units::quantity;
 use crate::snapshot::{Snapshot, V2Keys, needed_release, read_v2_keys};
@@ -32,7 +32,7 @@ impl MemberRestore {
         if !self.metadata.as_ref()?.lacks_v2_keys {
             return None;
         }
-        Some("Lost: the keys of the v2 API that the cluster had. No snapshot has them.".into())
+        Some("The snapshot lacks the keys of the v2 API that its cluster had.".into())
     }
 
     /// Returns a text such as `20 keys of the v2 API (/app, /service)`, or `None` without such keys.
@@ -49,22 +49,21 @@ impl RestoreChecks {
     /// It must follow the checks of the other members: `--force-new-cluster` checks nothing.
     pub(super) fn check_v2_loss(&mut self, restore: &MemberRestore) {
         let request = &restore.request;
-        if !request.is_recovery() || request.recovery.skips_v2_keys || self.has_block() {
+        let Some(survivor) = &request.survivor else { return };
+        if request.recovery.skips_v2_keys || self.has_block() {
             return;
         }
         let Some(keys) = restore.describe_v2_keys() else { return };
+        let mut reason = format!("the recovery would lose {keys}");
         let flags = RecoveryFlags { skips_v2_keys: true, ..request.recovery };
-        let skip = Change::new("recover without the v2 keys").by_etcdtop(restore.arguments_with(flags));
-        let has_unusable_wal = matches!(&restore.wal_writes, WalWrites::Lost(loss) if loss.is_minimum);
-        let next = if has_unusable_wal {
-            skip.only_if("if you accept that loss")
-        } else {
-            let choose = harmless!(
-                "choose only one: A keeps the v2 keys but can lose the last write, and B loses the v2 keys"
-            );
-            let choices = vec![self.old_cluster.force_new_cluster.clone(), skip];
-            Change::from(choose).then_one_of(choices).measured()
-        };
-        self.block(format!("the recovery would lose {keys}"), next.with_flags(&request.connection));
+        let skip = Change::new("recover without them").by_etcdtop(restore.arguments_with(flags));
+        let mut next = skip.only_if("if you do not need the v2 keys");
+        // etcd does not start with a WAL that is damaged or missing.
+        if !matches!(&restore.wal_writes, WalWrites::Lost(loss) if loss.is_minimum) {
+            reason += ". etcd's own --force-new-cluster keeps them, but can drop the last write";
+            let keep = self.old_cluster.force_new_cluster.clone().then(survivor.next_steps());
+            next = next.then(keep.continue_only_if("you need the v2 keys"));
+        }
+        self.block(reason, next.with_flags(&request.connection));
     }
 }

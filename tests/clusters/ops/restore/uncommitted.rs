@@ -107,6 +107,8 @@ async fn prompt_asks_about_the_delete_before_the_plan() {
 
     let mut program = start();
     program.wait("Type skip");
+    program.keys("keep\r");
+    program.wait_until("the second question", |screen| screen.matches("Type skip").count() == 2);
     program.keys("skip\r");
     program.wait("Type m1 and press Enter");
     program.keys("m1\r");

@@ -50,6 +50,10 @@ async fn recovery_is_refused_and_both_of_its_ways_work() {
     assert_eq!(count_keys(&cluster, &[]), WRITES);
     let keys = wait_for("the v2 keys", || try_v2(&cluster, "GET", "/service?recursive=true"));
     assert_eq!(keys.matches("old-api").count(), 3);
+    let add = commands(&refusal).into_iter().find(|command| command.starts_with("member add")).unwrap();
+    let endpoint = cluster.members()[0].client.raw();
+    let plan = host.run(&format!("{add} --dry-run --endpoints={endpoint}"), &[]);
+    assert_eq!(plan.code, 0, "{}", plan.all());
 
     cluster.kill(0);
     cluster.remove_flag(0, "--force-new-cluster");

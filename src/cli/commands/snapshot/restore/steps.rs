@@ -34,7 +34,7 @@ pub struct RestoreRunArgs {
     /// The etcdutl to run [default: from PATH, the cache, the running etcd of this member, or its image]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub etcdutl: Option<PathBuf>,
-    /// Raise the revision by at least N; 0 keeps it and the history [default: up to about 18 trillion]
+    /// Raise the revision by at least N; 0 keeps it and the history [default: to about 18 trillion]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..), value_hint = ValueHint::Other)]
     pub bump_revision: Option<i64>,
     /// Show the plan and its checks, and change nothing
@@ -153,7 +153,7 @@ pub async fn check_and_restore(
     Ok(Exit::Done)
 }
 
-/// Returns `None` if there is nothing to ask, or no valid answer. The plan then names the flag.
+/// Returns `None` if there is nothing to ask, or if the answer is empty. The plan then names the flag.
 async fn ask_about_deletes(
     settings: &Settings,
     args: &RestoreRunArgs,
@@ -167,7 +167,15 @@ async fn ask_about_deletes(
         return None;
     }
     print_row(Tone::Warning, "warning", reason);
-    prompt::ask("Type skip to keep the keys, or apply to delete them: ").trim().parse().ok()
+    loop {
+        let answer = prompt::ask("Type skip to keep the keys, or apply to delete them. If unsure, skip: ");
+        if answer.is_empty() {
+            return None;
+        }
+        if let Ok(choice) = answer.trim().parse() {
+            return Some(choice);
+        }
+    }
 }
 
 fn keep_earlier_snapshots(settings: &Settings, restore: &MemberRestore) {

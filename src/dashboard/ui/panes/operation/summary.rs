@@ -254,7 +254,6 @@ fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<S
         parts.push(sentence!("but {}", held.loss.to_string()));
         parts.push(sentence!("the previous snapshot is held: {}", name_of(&held.file)));
     }
-    parts.extend(v2_warning(state, operation).map(Sentence::from));
     if let Some(error) = &operation.journal_error {
         parts.push(sentence!("warning: {}", &*printable(error)));
     }
@@ -278,6 +277,7 @@ fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<S
     if operation.has_snapshot_without_leader() {
         parts.push("it may lack the newest writes: its member had no leader".into());
     }
+    parts.extend(v2_warning(state, operation).map(Sentence::from));
     parts.extend(longest_stall(state, &progress));
     parts
 }
@@ -288,8 +288,8 @@ fn v2_warning(state: &State, operation: &Operation) -> Option<&'static str> {
         return None;
     }
     match operation.v2_store()? {
-        V2Store::HasKeys => Some("but it lacks the v2 keys"),
-        V2Store::AccessDenied => Some("but it may lack v2 keys"),
+        V2Store::HasKeys => Some("it lacks the v2 keys"),
+        V2Store::AccessDenied => Some("it may lack v2 keys"),
         V2Store::ApiOff | V2Store::Empty | V2Store::OnlyDirectories => None,
     }
 }
