@@ -31,7 +31,7 @@ use super::plan::{DefragOptions, PlanRequest, StepAction};
 use super::table::properties::SafePoint;
 use crate::etcd::EtcdError;
 use crate::model::cluster::stall_forecast::StallForecast;
-use crate::model::{ClusterView, MemberId, Sentence, sentence};
+use crate::model::{ClusterView, MemberId, MemberView, Sentence, sentence};
 
 pub use self::state::Engine;
 
@@ -252,6 +252,9 @@ impl<C: ClusterApi> Engine<'_, C> {
             let reason = sentence!("{}: {}", &self.step().title, crash);
             return Err(WaitError::Ended(OperationOutcome::Failed(reason)));
         }
+        if end == StepOutcome::Done {
+            self.check_hidden_leader(&after).await?;
+        }
         let is_partial = matches!(end, StepOutcome::Failed(_))
             && match self.step().action.properties().safe_point {
                 SafePoint::AfterBatch | SafePoint::AfterCleanup => true,
@@ -274,6 +277,21 @@ impl<C: ClusterApi> Engine<'_, C> {
             Err(WaitError::Ended(end)) => end,
         };
         Err(WaitError::Ended(stopped))
+    }
+
+    /// A hidden voter takes part in Raft also while etcdctl defragments it. Only as the leader does it show
+    /// that: it answers a call for a lease after it has applied the last write, here that of the cluster lock.
+    async fn check_hidden_leader(&mut self, view: &ClusterView) -> Result<(), WaitError> {
+        let StepAction::MoveLeader { from, to } = self.step().action else { return Ok(()) };
+        if !view.member(to).is_some_and(MemberView::is_hidden) || !self.cluster.is_leader_stalled(from).await
+        {
+            return Ok(());
+        }
+        Err(WaitError::Ended(OperationOutcome::Failed(sentence!(
+            "the new leader {} renews no lease, so leases may have expired. Another program may defragment \
+             it. Run etcdtop diagnose on its host, and check the clients that hold locks or other leases",
+            view.named(to)
+        ))))
     }
 
     /// Returns what a compaction has freed, or why the leader was moved or not.

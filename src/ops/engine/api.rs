@@ -62,6 +62,8 @@ pub trait ClusterApi: Send {
         target: &Self::Target,
         follower: Option<MemberId>,
     ) -> impl Future<Output = Result<LateMove, LateMoveObstacle>> + Send;
+    /// Returns whether the leader has left a call for a lease through the member `via` without a response.
+    fn is_leader_stalled(&mut self, via: MemberId) -> impl Future<Output = bool> + Send;
 
     /// Sends an action and waits for the response. `stop` ends an action of many calls between two of them.
     fn execute(

@@ -12,7 +12,7 @@ use crate::model::cluster::defragmentation::LONG_STALL;
 use crate::model::units::latency;
 use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberState, Sentence, sentence};
 use crate::ops::operations::defrag::leader::{
-    LateMoveObstacle, choose_late_target, has_release_for_late_move, late_move_delay,
+    LateMoveObstacle, can_expire, choose_late_target, has_release_for_late_move, late_move_delay,
 };
 use crate::ops::plan::Plan;
 use crate::poll::PollHandle;
@@ -32,7 +32,7 @@ pub struct LateMove {
     connection: Connection,
     poll: PollHandle,
     from: MemberId,
-    delay: Duration,
+    pub(super) shortest_lease: Duration,
     /// The move was due, and no voter was ready to take over.
     pub(super) has_lacked_target: bool,
 }
@@ -46,8 +46,11 @@ pub(super) enum LateMoveState {
     Impossible(LateMoveObstacle),
     Ready(Box<LateMove>),
     /// See [`LateMove::has_lacked_target`].
-    NoTarget,
+    NoTarget {
+        lease: Duration,
+    },
     Sent {
+        lease: Duration,
         after: Duration,
         error: Option<EtcdError>,
     },
@@ -63,7 +66,7 @@ impl LateMove {
         follower: Option<MemberId>,
         own_lease: Option<LeaseId>,
     ) -> Result<Self, LateMoveObstacle> {
-        let lease = match connection.shortest_lease(own_lease, READ_TIMEOUT).await {
+        let shortest_lease = match connection.shortest_lease(own_lease, READ_TIMEOUT).await {
             Ok(shortest) => shortest.ok_or(LateMoveObstacle::NoLease)?,
             Err(_) => ASSUMED_LEASE,
         };
@@ -75,9 +78,7 @@ impl LateMove {
         let endpoint = poll.view().member(follower).and_then(|m| m.endpoint.clone());
         let follower = endpoint.and_then(|endpoint| poll.connection(&endpoint));
         match follower.as_ref().unwrap_or(&connection).may_have_authentication(READ_TIMEOUT).await {
-            Ok(false) => {
-                Ok(Self { connection, poll, from, delay: late_move_delay(lease), has_lacked_target: false })
-            }
+            Ok(false) => Ok(Self { connection, poll, from, shortest_lease, has_lacked_target: false }),
             Ok(true) => Err(LateMoveObstacle::Authentication),
             Err(_) => Err(LateMoveObstacle::NoResponse),
         }
@@ -86,7 +87,7 @@ impl LateMove {
     /// Waits until the move is due and safe. Returns its target, and the time of that wait.
     pub(super) async fn wait(&mut self, plan: &Plan, avoided: &[MemberId]) -> (MemberId, Duration) {
         let started_at = Instant::now();
-        sleep(self.delay).await;
+        sleep(late_move_delay(self.shortest_lease)).await;
         loop {
             if let Some(to) = self.find_target(plan, avoided).await {
                 return (to, started_at.elapsed());
@@ -151,23 +152,38 @@ impl LateMoveState {
         !matches!(self, Self::Unused | Self::Impossible(LateMoveObstacle::NoLease))
     }
 
-    /// Returns the problem if the move was due, and `member` is still the leader after its stall.
+    /// Returns the problem if the move was due, and `member` has stayed the leader: for its whole stall, or
+    /// for so long that a lease can expire.
     pub(super) fn find_failure(
         &self,
         member: MemberId,
         stall: Duration,
         view: &ClusterView,
     ) -> Option<Sentence> {
-        let was_due = matches!(self, Self::NoTarget | Self::Sent { .. });
-        if !was_due || view.leader.is_some_and(|id| id != member) {
+        let has_new_leader = view.leader.is_some_and(|id| id != member);
+        let (lease, stall_as_leader) = match *self {
+            Self::Sent { lease, after, .. } if has_new_leader => (lease, after),
+            Self::Sent { lease, .. } | Self::NoTarget { lease } => (lease, stall),
+            Self::Unused | Self::Impossible(_) | Self::Ready(_) => return None,
+        };
+        let stalled =
+            sentence!("{} has stalled for {} as the leader", view.named(member), latency(stall_as_leader));
+        let note = self.describe(member, stall, view);
+        if can_expire(lease, stall_as_leader) {
+            return Some(sentence!(
+                "{}, so leases may have expired: {}. Check the clients that hold locks or other leases",
+                stalled,
+                note
+            ));
+        }
+        if has_new_leader {
             return None;
         }
         Some(sentence!(
-            "{} has stalled for {}, so leases may have expired: {}. Check the clients that hold locks or \
-             other leases",
-            view.named(member),
-            latency(stall),
-            self.describe(member, stall, view)
+            "{}: {}. That was too short for a lease to expire. To move the leader first, add \
+             --move-leader=true",
+            stalled,
+            note
         ))
     }
 
@@ -195,7 +211,7 @@ impl LateMoveState {
             }
             (Self::Sent { error: None, .. }, None) => "the move of the leader did not last".into(),
             (_, Some(name)) => sentence!("{} became the leader meanwhile", name),
-            (Self::NoTarget, None) => "leader not moved (the other voters were not ready)".into(),
+            (Self::NoTarget { .. }, None) => "leader not moved (the other voters were not ready)".into(),
             (Self::Impossible(obstacle), None) if stall > LONG_STALL => {
                 sentence!("leader not moved ({obstacle})")
             }
@@ -210,12 +226,14 @@ impl LateMoveState {
 mod tests {
     use super::*;
 
+    const LEASE: Duration = Duration::from_secs(5);
+
     #[test]
     fn members_decide_whether_a_move_without_a_response_has_worked() {
         let mut view = crate::testing::healthy(3);
         let member = view.leader.unwrap();
         let after = Duration::from_secs(3);
-        let sent = LateMoveState::Sent { after, error: Some(EtcdError::Timeout { after }) };
+        let sent = LateMoveState::Sent { lease: LEASE, after, error: Some(EtcdError::Timeout { after }) };
         assert!(sent.describe(member, after, &view).contains(&EtcdError::Timeout { after }.to_string()));
         assert!(sent.find_failure(member, after, &view).is_some());
         view.leader = view.members[2].id;
@@ -225,11 +243,28 @@ mod tests {
     }
 
     #[test]
+    fn move_fails_if_it_is_too_late_for_the_shortest_lease() {
+        let mut view = crate::testing::healthy(3);
+        let member = view.leader.unwrap();
+        view.leader = view.members[2].id;
+        let after = Duration::from_secs(8);
+        for (state, has_failed) in [
+            (LateMoveState::Sent { lease: LEASE, after, error: None }, true),
+            (LateMoveState::Sent { lease: LEASE * 3, after, error: None }, false),
+            (LateMoveState::NoTarget { lease: LEASE }, true),
+            (LateMoveState::NoTarget { lease: LEASE * 100 }, false),
+        ] {
+            assert_eq!(state.find_failure(member, after * 5, &view).is_some(), has_failed, "{state:?}");
+        }
+    }
+
+    #[test]
     fn only_a_move_that_was_due_can_fail() {
         let view = crate::testing::healthy(3);
         for (state, has_failed) in [
-            (LateMoveState::NoTarget, true),
-            (LateMoveState::Sent { after: LONG_STALL, error: None }, true),
+            (LateMoveState::NoTarget { lease: LEASE }, true),
+            (LateMoveState::NoTarget { lease: LEASE * 100 }, true),
+            (LateMoveState::Sent { lease: LEASE, after: LONG_STALL, error: None }, true),
             (LateMoveState::Unused, false),
             (LateMoveState::Impossible(LateMoveObstacle::NoLease), false),
         ] {

@@ -322,6 +322,12 @@ impl ClusterApi for LiveCluster {
         .await
     }
 
+    async fn is_leader_stalled(&mut self, via: MemberId) -> bool {
+        let endpoint = self.poll.view().member(via).and_then(|m| m.endpoint.clone());
+        let Some(connection) = endpoint.and_then(|url| self.poll.connection(&url)) else { return false };
+        matches!(Box::pin(connection.call_lease_path(POLL_TIMEOUT)).await, Err(EtcdError::Timeout { .. }))
+    }
+
     async fn execute(
         &mut self,
         target: CallTarget,

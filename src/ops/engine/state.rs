@@ -217,11 +217,12 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
             let mut call =
                 pin!(self.cluster.execute(target, &self.permit, action, timeout, &self.progress, &self.stop));
             let Some(mut late_move) = self.late_move.take_ready() else { return call.await };
+            let lease = late_move.shortest_lease;
             let (to, after) = tokio::select! {
                 biased;
                 called = &mut call => {
                     if late_move.has_lacked_target {
-                        self.late_move = LateMoveState::NoTarget;
+                        self.late_move = LateMoveState::NoTarget { lease };
                     }
                     return called;
                 }
@@ -233,7 +234,7 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
             let line = JournalLine::from_event(jiff::Timestamp::now(), &self.plan.id, &self.steps, &event);
             let sending = late_move.send(&self.permit, to, self.journal.append(line));
             let (called, (written, moved)) = tokio::join!(call, sending);
-            self.late_move = LateMoveState::Sent { after, error: moved.err() };
+            self.late_move = LateMoveState::Sent { lease, after, error: moved.err() };
             (called, written)
         };
         self.check_journal(written);

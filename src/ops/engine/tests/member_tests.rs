@@ -115,6 +115,10 @@ impl ClusterApi for &mut MemberSim {
 
     without_lock!();
 
+    async fn is_leader_stalled(&mut self, _: MemberId) -> bool {
+        false
+    }
+
     async fn prepare_late_move(
         &mut self,
         (): &(),

@@ -252,6 +252,10 @@ impl ClusterApi for SimCluster {
 
     without_lock!();
 
+    async fn is_leader_stalled(&mut self, _: MemberId) -> bool {
+        false
+    }
+
     async fn prepare_late_move(
         &mut self,
         (): &(),

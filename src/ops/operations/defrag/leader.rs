@@ -152,6 +152,11 @@ pub fn late_move_delay(shortest_lease: Duration) -> Duration {
     (shortest_lease / 100 * 45).min(LONG_STALL)
 }
 
+/// etcd's client renews a lease after a third of its time.
+pub fn can_expire(lease: Duration, stall: Duration) -> bool {
+    stall > lease / 3 * 2
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -92,6 +92,28 @@ async fn jobs_of_three_hosts_defragment_all_members_while_the_leader_moves_betwe
     assert_eq!([0, 1, 2].map(|member| count_defragmentations(&cluster, member)), [2; 3]);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: root"]
+async fn move_to_a_hidden_voter_that_etcdctl_defragments_fails_the_run() {
+    let (cluster, _advertised) = start_hidden_members().await;
+    cluster.etcdctl(&["lease", "grant", "600"]);
+    let leader = cluster.leader();
+    let mut stalls = Vec::new();
+    for follower in (0..3).filter(|member| *member != leader) {
+        let stall = SlowDefragmentation::new(&cluster, follower);
+        let mut client = Client::connect([cluster.endpoints()[follower].raw()], None).await.unwrap();
+        tokio::spawn(async move { client.defragment().await });
+        stall.wait().await;
+        stalls.push(stall);
+    }
+    let (code, report, err) = host_of(&cluster, leader).start(&["defrag", "--yes"]).wait_for_exit().await;
+    assert_eq!((code, count_defragmentations(&cluster, leader)), (1, 0), "{report}\n{err}");
+    assert_eq!(steps(&report)[0], "move_leader done");
+
+    drop(stalls);
+    assert_eq!(defragment(&host_of(&cluster, leader), &[]).await, ["defragment done"]);
+}
+
 /// The first calls of `MoveLeader` never reach etcd. Returns the exit code and the report.
 async fn defragment_with_lost_moves(cluster: &TestCluster, count: usize) -> (i32, Value) {
     let leader = cluster.members()[cluster.leader()].client.raw();

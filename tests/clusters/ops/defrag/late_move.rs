@@ -191,6 +191,6 @@ async fn move_without_a_response_is_sent_once_and_fails_the_run() {
     drop(stall);
     let (code, last, err) = running.wait_for_exit().await;
     assert_eq!((code, last["steps"][0]["state"].as_str()), (1, Some("done")), "{last}\n{err}");
-    assert!(last["reason"].to_string().contains("leases"), "{last}");
+    assert!(last["reason"].to_string().contains("--move-leader=true"), "{last}");
     assert_eq!(job.journal().iter().filter(|line| is_late_move(line)).count(), 1);
 }
