@@ -31,9 +31,21 @@ impl V2Node {
 
 /// Sends no password, because the users of the v2 API are not those of `--user`.
 pub async fn read_v2_store(dialer: &Dialer, endpoint: &Endpoint) -> Result<V2Store, EtcdError> {
-    let limit = dialer.options().command_timeout;
+    match list(dialer, endpoint, "/v2/keys").await? {
+        // Only a complete list shows that the directories are empty.
+        V2Store::OnlyDirectories => list(dialer, endpoint, "/v2/keys?recursive=true").await,
+        store => Ok(store),
+    }
+}
+
+async fn list(dialer: &Dialer, endpoint: &Endpoint, path: &str) -> Result<V2Store, EtcdError> {
     let mut http = HttpConnection::default();
-    let reply = http.get(dialer, endpoint, "/v2/keys", limit).await?;
+    let reply = match http.get(dialer, endpoint, path, dialer.options().command_timeout).await {
+        Ok(reply) => reply,
+        // The list of a large store exceeds the limit of size or time.
+        Err(_) if http.has_ever_responded() => return Ok(V2Store::HasKeys),
+        Err(error) => return Err(error),
+    };
     let root = match reply.status {
         StatusCode::NOT_FOUND => return Ok(V2Store::ApiOff),
         StatusCode::UNAUTHORIZED => return Ok(V2Store::AccessDenied),
@@ -47,15 +59,7 @@ pub async fn read_v2_store(dialer: &Dialer, endpoint: &Endpoint) -> Result<V2Sto
     if root.nodes.is_empty() {
         return Ok(V2Store::Empty);
     }
-    if root.has_key() {
-        return Ok(V2Store::HasKeys);
-    }
-    // Only a complete list shows that the directories are empty. That of a large store exceeds the size limit.
-    let all = http.get(dialer, endpoint, "/v2/keys?recursive=true", limit).await;
-    match all.ok().and_then(|reply| parse(&reply.body)) {
-        Some(root) if !root.has_key() => Ok(V2Store::OnlyDirectories),
-        _ => Ok(V2Store::HasKeys),
-    }
+    Ok(if root.has_key() { V2Store::HasKeys } else { V2Store::OnlyDirectories })
 }
 
 fn parse(body: &[u8]) -> Option<V2Node> {

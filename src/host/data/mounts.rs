@@ -74,7 +74,9 @@ fn find_unmounted(host: &HostFiles, expected: Vec<PathBuf>, path: &Path) -> Opti
 /// `ReadWritePaths=` of systemd makes such a mount, also of a mount point without its disk.
 fn is_bound_on_itself(mount: &MountInfo, table: &[MountInfo]) -> bool {
     // A subvolume of btrfs or a share can look the same. Their devices have the major number 0.
-    if mount.majmin.starts_with("0:") {
+    let subvolume = mount.super_options.get("subvol").and_then(Option::as_ref);
+    let is_part_of_subvolume = subvolume.is_some_and(|name| *name != mount.root);
+    if mount.majmin.starts_with("0:") && !is_part_of_subvolume {
         return false;
     }
     table.iter().any(|parent| {
@@ -123,7 +125,8 @@ j /backup xfs nofail
 /var/tmp /var/tmp none bind,noexec
 k /home xfs
 l /home/sub btrfs subvol=sub
-m /linked xfs";
+m /linked xfs
+n /home/backup xfs";
 
     const MOUNT_TABLE: &str = "\
 1 0 8:1 / / rw - ext4 a rw
@@ -131,10 +134,11 @@ m /linked xfs";
 3 1 0:40 / /auto rw - autofs systemd-1 rw
 4 1 8:1 /backup /backup rw - ext4 a rw
 5 1 8:1 /var/tmp /var/tmp rw - ext4 a rw
-6 1 0:41 / /home rw - btrfs k rw
-7 6 0:41 /sub /home/sub rw - btrfs k rw
+6 1 0:41 / /home rw - btrfs k rw,subvol=/
+7 6 0:41 /sub /home/sub rw - btrfs k rw,subvol=/sub
 8 1 8:3 / /manual/volume rw - xfs n rw
-9 1 8:4 / /real rw - xfs m rw";
+9 1 8:4 / /real rw - xfs m rw
+10 6 0:41 /backup /home/backup rw - btrfs k rw,subvol=/";
 
     fn host() -> (TempDir, HostFiles) {
         let root = tempfile::tempdir().unwrap();
@@ -187,6 +191,7 @@ m /linked xfs";
             ("/swap/etcd", None),
             ("/var/tmp/etcd", None),
             ("/home/sub/etcd", None),
+            ("/home/backup/etcd", Some("/home/backup")),
             ("/linked/etcd", None),
         ] {
             let found = missing_mount(&host, &host.path(path)).map(|entry| entry.point);

@@ -98,6 +98,16 @@ async fn each_way_to_save_reports_v2_keys_unless_they_are_skipped() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-guards: older etcd"]
+async fn v2_store_that_is_too_large_to_list_has_keys() {
+    let host = host_with_v2_api("3.5").await;
+    let fill =
+        format!("for key in $(seq 9); do head -c 1000000 /dev/zero | tr '\\0' x | {V2} set /$key; done");
+    host.expect(&format!("{fill} >/dev/null; {SAVE} a/s.db"), 1, "v2");
+    assert!(host.metadata("a/s.db").lacks_v2_keys);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-guards: older etcd"]
 async fn v2_keys_that_cannot_be_seen_fail_no_save() {
     let mut host = host_with_v2_api("3.5").await;
     host.expect(&format!("{V2} set /app/key value; {V2} user add root:secret; {V2} auth enable"), 0, "");
