@@ -5,6 +5,8 @@ use std::io;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use itertools::Itertools;
@@ -493,8 +495,8 @@ pub(crate) fn parse_endpoint(url: &str) -> Result<Endpoint, SandboxError> {
     Endpoint::parse(url).map_err(SandboxError::host("endpoint"))
 }
 
-/// Each process starts at another port and continues from there.
-static NEXT_PORT: std::sync::atomic::AtomicU32 = std::sync::atomic::AtomicU32::new(0);
+/// Each process starts at another port and continues from there. Two containers can have the same process id.
+static NEXT_PORT: LazyLock<AtomicU32> = LazyLock::new(|| AtomicU32::new(fastrand::u32(..)));
 
 /// Finds free loopback ports and holds all of them at the same time, so that none is returned twice.
 /// They are below the range that the kernel uses for outgoing connections.
@@ -505,10 +507,9 @@ pub fn free_ports(count: usize) -> io::Result<Vec<u16>> {
         .unwrap_or(32_768)
         .max(20_000);
     let span = u32::from(lowest_ephemeral - 10_000);
-    let start = std::process::id().wrapping_mul(97);
     let candidates = (0..span).map(|_| {
-        let step = NEXT_PORT.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        10_000 + u16::try_from(start.wrapping_add(step) % span).unwrap_or_default()
+        let step = NEXT_PORT.fetch_add(1, Ordering::Relaxed);
+        10_000 + u16::try_from(step % span).unwrap_or_default()
     });
     let bound = candidates.filter_map(|port| Some((port, TcpListener::bind(("127.0.0.1", port)).ok()?)));
     let (ports, _listeners): (Vec<_>, Vec<_>) = bound.take(count).unzip();
