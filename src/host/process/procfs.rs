@@ -154,7 +154,7 @@ impl HostProcess {
     }
 
     pub(crate) fn command_line(&self) -> Vec<String> {
-        self.read("cmdline").split('\0').map(str::to_owned).collect()
+        self.read("cmdline").split_terminator('\0').map(str::to_owned).collect()
     }
 
     /// The environment of a protected process counts as empty.
