@@ -28,6 +28,8 @@ pub struct WalWrite {
     /// The first key of the operation that decides the kind. Empty if it has none.
     pub key: Vec<u8>,
     pub deleted_ranges: Vec<DeletedRange>,
+    /// The first key that it puts, or deletes alone. A transaction can have one beside its ranges.
+    pub single_key: Option<Vec<u8>>,
 }
 
 /// The keys from `start` to before `end`.
@@ -54,7 +56,8 @@ impl WalWrite {
         if !can_change_data(NORMAL_ENTRY, request) || v2_request(request).is_some() {
             return None;
         }
-        let mut write = Self { kind: WriteKind::Other, key: Vec::new(), deleted_ranges: Vec::new() };
+        let mut write =
+            Self { kind: WriteKind::Other, key: Vec::new(), deleted_ranges: Vec::new(), single_key: None };
         for (number, body) in messages(request) {
             match number {
                 4 => write.add(WriteKind::Put, body),
@@ -70,9 +73,13 @@ impl WalWrite {
     }
 
     fn add(&mut self, kind: WriteKind, operation: &[u8]) {
+        let key = find_bytes(operation, 1).unwrap_or_default();
+        if kind != WriteKind::RangeDelete && self.single_key.is_none() {
+            self.single_key = Some(key.to_vec());
+        }
         if kind > self.kind {
             self.kind = kind;
-            self.key = find_bytes(operation, 1).unwrap_or_default().to_vec();
+            self.key = key.to_vec();
         }
     }
 

@@ -74,6 +74,12 @@ impl MemberRestore {
         lines
     }
 
+    fn is_too_late_to_skip(&self) -> bool {
+        let was_applied = self.earlier_replay.is_some_and(|run| run.range_deletes > 0 && run.skipped == 0);
+        let is_skip = self.request.recovery.uncommitted_deletes == Some(DeleteChoice::Skip);
+        was_applied && is_skip && self.skipped_entries().is_empty()
+    }
+
     /// Returns the choice of an interrupted run that has moved the WAL aside.
     fn find_final_choice(&self) -> Option<DeleteChoice> {
         let WalWrites::Replayed(replayed) = self.wal_writes else { return None };
@@ -98,6 +104,12 @@ impl RestoreChecks {
             let reason = format!("an earlier run has made the new data with --uncommitted-deletes={earlier}");
             let finish = recover_with(restore, "finish that run, which keeps the old data", earlier);
             return self.block(reason, finish.measured().with_flags(&restore.request.connection));
+        }
+        if restore.is_too_late_to_skip() {
+            self.warn(
+                "the last recovery has applied the uncommitted delete, so this one cannot skip it. The data \
+                 from before it is in restore-ID/old-1",
+            );
         }
         let Some(reason) = restore.describe_open_choice() else { return };
         if self.has_block() {

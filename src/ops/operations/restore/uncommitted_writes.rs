@@ -36,7 +36,11 @@ impl UncommittedWrites {
             Some(count) => format!(" ({})", quantity(count, "key")),
             None => String::new(),
         };
-        format!("a delete of {}{keys}", list_first(&ranges))
+        let delete = format!("a delete of {}{keys}", list_first(&ranges));
+        match self.range_deletes().find_map(|(_, write)| write.single_key.as_ref()) {
+            Some(key) => format!("{delete}, in a transaction that also writes {}", describe_key(key)),
+            None => delete,
+        }
     }
 
     /// Returns a text such as `1 delete (/a), 40 puts (/b, /c, /d, ...)`.

@@ -60,7 +60,7 @@ impl RestoreChecks {
         let mut next = skip.only_if("if you do not need the v2 keys");
         // etcd does not start with a WAL that is damaged or missing.
         if !matches!(&restore.wal_writes, WalWrites::Lost(loss) if loss.is_minimum) {
-            reason += ". etcd's own --force-new-cluster keeps them, but can drop the last write";
+            reason += ". etcd's own --force-new-cluster keeps them, but can drop the last writes";
             let keep = self.old_cluster.force_new_cluster.clone().then(survivor.next_steps());
             next = next.then(keep.continue_only_if("you need the v2 keys"));
         }

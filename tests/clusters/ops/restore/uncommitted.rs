@@ -29,7 +29,8 @@ async fn send(mut client: Client, write: &Write) {
         Write::Delete => drop(client.delete("new/0", None).await),
         Write::DeletePrefix => drop(client.delete("new/", prefix).await),
         Write::DeletePrefixInTxn => {
-            drop(client.txn(Txn::new().and_then([TxnOp::delete("new/", prefix)])).await)
+            let operations = [TxnOp::delete("new/", prefix), TxnOp::delete("other", None)];
+            drop(client.txn(Txn::new().and_then(operations)).await);
         }
     }
 }
@@ -74,9 +75,14 @@ async fn delete_of_a_prefix_in_a_transaction_is_applied_only_on_request() {
     let host = RestoreHost::new();
     let mut cluster = cluster_with(&host, NEWEST, &[Write::DeletePrefixInTxn]).await;
     let refusal = host.confirm(&recover(&cluster), 3);
-    let [_, apply] = commands(&refusal)[..] else { panic!("{}", refusal.err) };
+    assert!(json(&refusal)["reason"].to_string().contains("writes other"), "{}", refusal.err);
+    let [skip, apply] = commands(&refusal)[..] else { panic!("{}", refusal.err) };
     assert_eq!(json(&host.confirm(apply, 0))["wal_entries_skipped"], 0);
     assert_eq!(keys_after_start(&mut cluster), 0);
+
+    cluster.kill(0);
+    let regret = host.confirm(skip, 0);
+    assert!(json(&regret)["checks"].to_string().contains("old-1"), "{}", regret.all());
 }
 
 #[tokio::test(flavor = "multi_thread")]
