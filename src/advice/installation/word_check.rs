@@ -170,7 +170,7 @@ fn search_for_what_stops_etcd_ends_with_a_repair() {
 fn each_cell_is_filled_with_words_of_its_own_kind() {
     const PLACEHOLDERS: &str = "kind unit container compose pod stateful_set mounts directories kubectl host \
         data_dir flags variables arguments entries bump file members name peer_urls certificate config \
-        data_dir_variable";
+        data_dir_variable compacted";
     let rows = InstallationKind::iter().map(|kind| (kind, kind.row()));
     for (kind, row) in
         rows.chain([(Docker, &super::plain::COMPOSE), (Systemd, &super::plain::SYSTEMD_TEMPLATE)])

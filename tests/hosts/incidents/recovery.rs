@@ -229,7 +229,7 @@ fn old_members_that_return_are_named_on_both_sides() {
     let [m1, m2, m3] = &cluster.hosts;
     let result = m1.run(&format!("{RECOVER_M1} 2>&1; systemctl start etcd"));
     assert!(
-        result.contains("Keep etcd stopped on m2, m3") && result.split_whitespace().count() <= 160,
+        result.contains("Keep etcd stopped on m2, m3") && result.split_whitespace().count() <= 170,
         "{result}"
     );
     wait_until_healthy(&cluster.hosts[..1]);

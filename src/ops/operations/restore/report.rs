@@ -134,8 +134,8 @@ pub(super) fn describe_start(revision: Revision, is_raised: bool, can_keep: bool
     if !is_raised {
         return format!("{start}, with its history. You must restart all clients that watch keys.");
     }
-    let other_way = if can_keep { " To keep revision and history, add --bump-revision=0." } else { "" };
-    format!("{start}, without history, so that watchers notice the change.{other_way}")
+    let other_way = if can_keep { ", unless you add --bump-revision=0" } else { "" };
+    format!("{start}, without history{other_way}.")
 }
 
 impl RestoreReport {
@@ -158,7 +158,7 @@ impl RestoreReport {
         let replaces_data = restore.untouched_member.is_none() || restore.data.database().exists();
         if replaces_data {
             let directory = restore.data.restore_directory("ID");
-            loss.push(format!("Any old data stays on this host, in {}.", directory.display()));
+            loss.push(format!("Any old data stays in {}.", directory.display()));
         }
         let mut notes = Vec::new();
         if survivor.is_none() {
