@@ -35,6 +35,7 @@ pub use request::{
     ClusterRequest, Objection, ObjectionKind, TO_ROLL_BACK, advise_stop, check_new_cluster,
     check_separate_copy, left_out_names,
 };
+pub use restored_data::advise_after_restore;
 pub(super) use split::{
     advise_on_emptied_member, advise_on_lone_member, advise_on_old_members, advise_on_unknown_cluster,
 };

@@ -28,7 +28,7 @@ use super::copies::{
 };
 use super::empty_start::{search_before_empty_start, search_before_new_cluster, use_nearby_data};
 use super::members::{peer_port, stop_etcd_step};
-use super::restored_data::{advise_restored_wal, describe_restored_wal, describe_undo, keep_or_undo};
+use super::restored_data::{advise_restored_wal, describe_restored_wal, describe_undo, repeat_or_undo};
 use crate::advice::change::{Change, harmless};
 use crate::advice::installation::Procedure;
 use crate::advice::installation::Procedure::{RecoverQuorum, Restore};
@@ -185,7 +185,7 @@ pub fn alternatives(evidence: &RepairEvidence, choice: &RepairChoice) -> Vec<Alt
             }
             found
         }
-        Repair::Replace(peer) if own.is_restored() && own.data.is_good() => {
+        Repair::Replace(peer) if (own.is_restored() || own.is_unused_restore()) && own.data.is_good() => {
             vec![keep_restored_data(evidence, peer)]
         }
         Repair::Replace(peer) | Repair::Join(peer) if choice.loses_own_writes && has_lost_writes(peer) => {
@@ -353,9 +353,7 @@ fn steps_of(evidence: &RepairEvidence, choice: &RepairChoice) -> NextStep {
         Repair::PutBack(unused) => {
             // The other members may have started empty too, so the last step is not a start.
             let repair = stop.then(advise_put_back(installation, unused, loss)).then(diagnose_again());
-            if let Some(undo) = describe_undo(evidence, &unused.path, unused.written_at) {
-                keep_or_undo(keep_own_db(own), &undo, repair)
-            } else if choice.loses_own_writes {
+            if choice.loses_own_writes {
                 repair.continue_only_if("you have not replaced the data on purpose")
             } else {
                 repair.measured()
@@ -816,22 +814,11 @@ fn use_best_source(evidence: &RepairEvidence, best: &RepairSource) -> Change {
             .then_one_of(sources.iter().map(|source| choice_of(evidence, source)).collect())
     };
     if let RepairSource::File(copy) = best
-        && let Some(undo) = describe_undo(evidence, &copy.path, copy.written_at)
+        && let Some(undo) = describe_undo(evidence, copy)
     {
-        return keep_or_undo(keep_own_db(&evidence.own), &undo, steps).into();
+        return repeat_or_undo(&undo, steps);
     }
     steps
-}
-
-/// Returns the steps after which etcd runs with the db of this host.
-fn keep_own_db(own: &OwnMember) -> Change {
-    if own.is_running {
-        return Change::default();
-    }
-    if own.data.is_good() {
-        return advise_start(own);
-    }
-    recover_step(own, "make a new cluster from the db of this host".into())
 }
 
 /// Returns the steps of etcd's own recovery, for data that `recover quorum` cannot keep.
@@ -846,8 +833,9 @@ pub fn advise_force_new_cluster(evidence: &RepairEvidence, wal_dir: Option<&Path
     if evidence.own.is_running {
         steps = steps.then(stop_etcd_step(&setup.installation));
     }
+    let place = if setup.copy_directory.is_some() { "" } else { " to another disk" };
     steps
-        .then(harmless!("copy the data").by_shell(copy_command(&setup)))
+        .then(harmless!("copy the data{place}").by_shell(copy_command(&setup)))
         .then(Change::new("add --force-new-cluster to the settings of etcd"))
         .then(setup.installation.stopped().start_advice())
         .then(Change::new(REMOVE_FORCE_FLAG).only_if("after that start"))
@@ -911,9 +899,7 @@ fn choice_of(evidence: &RepairEvidence, source: &RepairSource) -> Change {
         return use_source(evidence, source, describe_source(evidence, source));
     };
     let mut text = format!("restore {}", describe_file(copy));
-    if let Some(undo) = describe_undo(evidence, &copy.path, copy.written_at)
-        && copy.kind == CopyKind::OldData
-    {
+    if let Some(undo) = describe_undo(evidence, copy) {
         text = format!("{undo} (revision {})", format_revision(copy.revision));
     } else if evidence.own.setup.installation.manual(Restore).is_some() {
         // The step has no command that could name the file.

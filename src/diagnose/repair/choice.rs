@@ -18,7 +18,7 @@
 //!    - Otherwise: `KeepOneCluster`.
 //! 4. A peer has diverged, and no better cluster has a quorum (see `has_better_quorum`): `ChooseData`.
 //! 5. Peers of the same cluster have a quorum:
-//!    - etcd cannot start with its data, or it has lost the data with which it had joined: rejoin.
+//!    - etcd cannot start with its data, or it has lost or restored the data with which it had joined: rejoin.
 //!    - All their peer ports are closed: `Reconnect`.
 //!    - Otherwise: `Start`.
 //! 6. Peers run another cluster:
@@ -324,7 +324,9 @@ fn repair_in_same_cluster(evidence: &RepairEvidence, running: &[RunningPeer<'_>]
     if evidence.has_lost_data() && !has_never_joined {
         return Some(rejoin(member));
     }
-    if !evidence.own.data.may_start() {
+    // A restore with the old token keeps the ids. The leader then expects the old log, and etcd panics.
+    let is_restored_alone = evidence.own.is_unused_restore() && member.own_entry.is_some_and(has_joined);
+    if is_restored_alone || !evidence.own.data.may_start() {
         return Some(rejoin(member));
     }
     if quorum.iter().all(|p| p.etcd.is_peer_port_closed) {

@@ -1,42 +1,40 @@
 //! The steps that protect data which a restore has made, with or without etcdtop.
 //!
 //! A copy from before the restore often has a higher revision, but the operator has given it up on purpose.
-//! So a step goes back to it only after a condition that names both, and after the steps that keep the restore.
-
-use std::path::Path;
-
-use jiff::Timestamp;
+//! So a step goes back to it only after a condition that names both.
 
 use super::copies::diagnose_again;
 use super::members::stop_etcd_step;
 use crate::advice::change::Change;
+use crate::advice::guide::RESTORE;
 use crate::advice::next_step::NextStep;
-use crate::model::host::repair::{RepairEvidence, RestoredWal, WalDirContents};
+use crate::model::host::repair::{CopyKind, DataCopy, RepairEvidence, RestoredWal, WalDirContents};
 use crate::model::text::quoted_path;
 use crate::model::{Sentence, sentence};
 
-const TO_KEEP: &str = "to keep the restored data";
-
 /// Returns a text such as `undo the restore in /var/lib/etcd with /var/lib/etcd.old`.
-/// It is `None` unless the data of this host is a valid restore, and the copy is from before it.
-pub(super) fn describe_undo(evidence: &RepairEvidence, copy: &Path, written_at: Timestamp) -> Option<String> {
+/// It is `None` unless the data of this host is a restore, and the copy is the data from before it.
+pub(super) fn describe_undo(evidence: &RepairEvidence, copy: &DataCopy) -> Option<String> {
     let own = &evidence.own;
-    if !own.is_restored_after(written_at) {
+    if copy.kind != CopyKind::OldData || !own.is_restored_after(copy.written_at) {
         return None;
     }
-    Some(format!(
-        "undo the restore in {} with {}",
-        quoted_path(own.setup.data_dir.as_ref()?),
-        quoted_path(copy)
-    ))
+    let data_dir = quoted_path(own.setup.data_dir.as_ref()?);
+    Some(format!("undo the restore in {data_dir} with {}", quoted_path(&copy.path)))
 }
 
-/// `undo` is the result of [`describe_undo`]. `keep` makes etcd run with the restored data.
-pub(super) fn keep_or_undo(keep: Change, undo: &str, steps: Change) -> NextStep {
+/// `undo` is the result of [`describe_undo`].
+pub(super) fn repeat_or_undo(undo: &str, steps: Change) -> Change {
+    let repeat = Change::new("restore its snapshot again").only_if("to keep the last restore");
+    repeat.then(steps.continue_only_if(format!("you want to {undo}"))).into()
+}
+
+/// Returns the steps for a cluster that runs with the data of a restore, beside the data from before it.
+pub fn advise_after_restore(evidence: &RepairEvidence) -> Option<NextStep> {
+    let undo = evidence.copies.iter().find_map(|copy| describe_undo(evidence, copy))?;
     let accept = Change::new("accept the change").by_etcdtop("diagnose --accept-change");
-    keep.only_if(TO_KEEP)
-        .then(accept.only_if(TO_KEEP))
-        .then(steps.continue_only_if(format!("you want to {undo}")))
+    let go_back = Change::new(undo).by(RESTORE).only_if("if that restore was a mistake");
+    Some(accept.only_if("to keep the restored data").then(go_back))
 }
 
 /// The text follows the name of the member.

@@ -183,7 +183,9 @@ impl ClusterIdentity<'_> {
         {
             return false;
         }
-        if self.own.is_restored_after(written_at) && Some(revision) > self.own.data.revision() {
+        if self.own.is_restored_after(written_at)
+            && self.own.data.revision().is_some_and(|own| revision > own)
+        {
             return false;
         }
         let Some(db) = self.db else { return true };

@@ -10,7 +10,7 @@
 //!    After a restore, its WAL is the restored one, also if `--wal-dir` has another (`restored_wal.rs`).
 //! 3. **The memory** of earlier runs counts unless the cluster id differs.
 //!    It also counts if the revision is now less than half, and no restore has caused that.
-//!    It never counts between a reset of k3s or RKE2 and the next start.
+//!    It never counts if it is older than a restore, or between a reset of k3s or RKE2 and the next start.
 //! 4. **The peers** are the members in the db. Members from the memory, from old data and from the settings
 //!    are added too, but count as listed only if the db has no member list.
 //! 5. **Unused data** is the directory with which etcd last ran, if the present data lacks its writes.
@@ -136,7 +136,11 @@ pub fn read_repair_evidence(
 
     if is_empty_start(&evidence, files.data, memory) {
         evidence.own.origin = DataOrigin::EmptyStart;
-    } else if db.as_ref().is_some_and(|db| has_new_wal(db, files.wal, reader)) {
+    } else if let Some(db) = &db
+        // A snapshot that the leader has sent is always ahead of the WAL.
+        && sources.db_path == files.data.database()
+        && has_new_wal(db, files.wal, reader)
+    {
         evidence.own.origin = DataOrigin::NewWal;
         evidence.own.data = evidence.own.data.rejected();
     }
@@ -259,18 +263,23 @@ impl EvidenceSources<'_> {
         let data = self.files.data;
         let mut directories = self.other_directories.iter();
         let member = directories.find(|path| DirectoryStamp::read(path) == self.memory.member_directory)?;
-        if !lacks_writes_of(member, own, data) {
+        let db_file = member.join("snap/db");
+        if own.is_restored_after(modified_at(&db_file)?) || !lacks_writes_of(member, own, data) {
             return None;
         }
         let has_separate_wal = self.files.wal != data.wal();
         let wal = if has_separate_wal { self.files.wal.into() } else { member.join("wal") };
-        let report = reader.read(&member.join("snap/db"), &wal);
+        let report = reader.read(&db_file, &wal);
+        let (wal, db) = (report.wal?, report.db?);
+        // That directory can have got the WAL of other data since.
+        if has_separate_wal && !wal.can_replay_after(db.applied?) {
+            return None;
+        }
         let mut unused = UnusedData {
             path: member.clone(),
             original_path: Some(data.member()),
-            member_id: report.wal?.member_id,
-            revision: report.db?.revision,
-            written_at: modified_at(&member.join("snap/db"))?,
+            member_id: wal.member_id,
+            revision: db.revision,
         };
         if member.ends_with("member")
             && let Some(data_dir) = member.parent()
@@ -301,8 +310,9 @@ fn revision_after_change(memory: &RememberedState, data: &DataDir, own: &OwnMemb
 
 /// Rule 3: returns whether `record` is about the present data, or about data that it has replaced by accident.
 fn is_about_own_data(record: &ClusterRecord, own: &OwnMember, after_change: Option<Revision>) -> bool {
-    // A reset can keep the cluster id.
-    if own.origin == DataOrigin::Reset {
+    // A reset and a restore can keep the cluster id.
+    if own.origin == DataOrigin::Reset || (own.data.revision().is_some() && own.is_restored_after(record.at))
+    {
         return false;
     }
     if own.cluster_id.is_none_or(|id| id == record.cluster_id) {
@@ -351,7 +361,7 @@ fn is_empty_start(evidence: &RepairEvidence, data: &DataDir, memory: &Remembered
 fn has_new_wal(db: &Snapshot, wal: &Path, reader: &mut DataReader) -> bool {
     let Some(applied) = applied_index(db) else { return false };
     wal_files(wal).is_ok_and(|files| files.len() == 1)
-        && reader.read_wal(wal).is_ok_and(|wal| wal.is_complete && wal.last_index.0 < applied.0 / 2)
+        && reader.read_wal(wal).is_ok_and(|wal| wal.last_index.0 < applied.0 / 2)
 }
 
 /// Returns the number of entries of the WAL that the best copy lacks, if it is known.

@@ -77,7 +77,6 @@ pub struct UnusedData {
     pub original_path: Option<PathBuf>,
     pub member_id: MemberId,
     pub revision: Revision,
-    pub written_at: Timestamp,
 }
 
 /// The WAL that a restore has written below the data directory, although etcd has a `--wal-dir`.
@@ -192,9 +191,14 @@ impl OwnMember {
         matches!(self.origin, DataOrigin::Restore | DataOrigin::Reset)
     }
 
-    /// Returns whether its db is valid, and comes from a restore after that time.
+    /// Returns whether a restore has made its data after that time, also one without etcdtop.
     pub fn is_restored_after(&self, time: Timestamp) -> bool {
-        self.data.revision().is_some() && self.restored_at > Some(time)
+        self.restored_at > Some(time)
+    }
+
+    /// Returns whether etcd has not joined a cluster since a restore, also one without etcdtop.
+    pub const fn is_unused_restore(&self) -> bool {
+        self.restored_at.is_some() && self.client_urls.is_empty()
     }
 
     /// Returns the entry of this host in a member list. Members of two clusters can have the same id.

@@ -1,8 +1,7 @@
 //! The operator has restored a snapshot with etcdutl. No step may undo that by accident.
 
-use super::{Diagnosis, diagnose, expect_keys, expect_no_problem, put_keys, wait_for_crash_loop};
+use super::{diagnose, expect_keys, expect_no_problem, put_keys, wait_for_crash_loop};
 use crate::etcd_hosts::{EtcdHosts, etcdctl, wait_until_healthy};
-use crate::host::Host;
 
 const RESTORE: &str = "systemctl stop etcd; mv /var/lib/etcd /var/lib/etcd.old
     etcdutl snapshot restore s.db --data-dir /var/lib/etcd --name m1 \
@@ -75,32 +74,59 @@ fn restored_wal_that_was_copied_to_its_place_needs_only_a_start() {
     }
 }
 
-/// Runs the steps before the condition that names both directories.
-fn keep_restored_data(host: &Host, found: &Diagnosis) {
-    let names_both = |text: &str| text.contains("/var/lib/etcd ") && text.contains("/var/lib/etcd.old");
-    let gate = found.steps.iter().position(|step| names_both(step["text"].as_str().unwrap()));
-    for step in &found.steps[..gate.unwrap_or_else(|| panic!("{:#}", found.report))] {
-        let command = step["command"].as_str().unwrap();
-        assert!(!command.contains("etcd.old"), "{command}");
-        host.try_run(&command.replace("diagnose", "diagnose --for 0s"));
-        wait_until_healthy(std::slice::from_ref(host));
-    }
+#[test]
+fn restore_on_a_known_host_is_kept() {
+    let cluster = member_with_snapshot("true");
+    let (hosts, m1) = (&cluster.hosts[..1], &cluster.hosts[0]);
+    expect_no_problem(m1);
+    m1.run(RESTORE);
+    assert_eq!(diagnose(m1).commands(), ["systemctl start etcd"]);
+    m1.run("systemctl start etcd");
+    wait_until_healthy(hosts);
+    let found = diagnose(m1);
+    let (undo, accept) = (found.steps.last().unwrap().to_string(), found.commands()[0]);
+    assert!(undo.contains("/var/lib/etcd ") && undo.contains("/var/lib/etcd.old"), "{}", found.next);
+    m1.try_run(&format!("{accept} --for 0s"));
+    expect_keys(hosts, 3);
+    expect_no_problem(m1);
 }
 
 #[test]
-fn data_from_before_a_restore_returns_only_after_a_condition_that_names_both() {
-    for start in ["true", "systemctl start etcd"] {
-        let cluster = member_with_snapshot("true");
-        let (hosts, m1) = (&cluster.hosts[..1], &cluster.hosts[0]);
-        expect_no_problem(m1);
-        m1.run(&format!("{RESTORE}; {start}"));
-        if start != "true" {
-            wait_until_healthy(hosts);
-        }
-        keep_restored_data(m1, &diagnose(m1));
-        expect_keys(hosts, 3);
-        expect_no_problem(m1);
-    }
+fn data_from_before_a_damaged_restore_returns_only_after_a_condition_that_names_both() {
+    let cluster = member_with_snapshot("true");
+    let m1 = &cluster.hosts[0];
+    expect_no_problem(m1);
+    m1.run(&format!(
+        "{RESTORE}; rm s.db; truncate -s 100 /var/lib/etcd/member/snap/db; systemctl start etcd"
+    ));
+    wait_for_crash_loop(m1);
+    let found = diagnose(m1);
+    let position = |field: &str, words: &[&str]| {
+        let has_all = |text: &str| words.iter().all(|word| text.contains(word));
+        let step = found.steps.iter().position(|step| step[field].as_str().is_some_and(has_all));
+        step.unwrap_or_else(|| panic!("{:#}", found.report))
+    };
+    assert!(position("text", &["/var/lib/etcd ", "/var/lib/etcd.old"]) < position("command", &["etcd.old"]));
+}
+
+/// The ids stay the same, and the leader expects the old log of this member.
+#[test]
+fn one_member_that_was_restored_with_the_old_token_is_not_started_beside_its_cluster() {
+    let cluster = EtcdHosts::start();
+    let m1 = &cluster.hosts[0];
+    put_keys(m1, "key", 3);
+    m1.run(&etcdctl(m1, "snapshot save s.db"));
+    put_keys(m1, "key", 12);
+    m1.run(
+        "systemctl stop etcd; mv /var/lib/etcd /var/lib/etcd.old; . /etc/default/etcd
+        etcdutl snapshot restore s.db --data-dir /var/lib/etcd --name m1 --initial-cluster $ETCD_INITIAL_CLUSTER \
+          --initial-cluster-token ${ETCD_INITIAL_CLUSTER_TOKEN:-etcd-cluster} \
+          --initial-advertise-peer-urls $ETCD_INITIAL_ADVERTISE_PEER_URLS
+        chown -R etcd: /var/lib/etcd",
+    );
+    let found = diagnose(m1);
+    assert!(found.command == "etcdtop member replace m1", "{:#}", found.report);
+    assert!(found.report.to_string().contains("to keep the restored data"), "{:#}", found.report);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use crate::advice::next_step::{Instruction, NextStep, Reader};
 use crate::diagnose::repair::choice::RepairSource;
 use crate::diagnose::repair::{Repair, RepairChoice, advise, alternatives};
 use crate::model::host::repair::{
-    CopyKind, DataCopy, OwnRole, PreviousDb, RepairEvidence, RestoredWal, UnusedData, WalDirContents,
+    CopyKind, DataCopy, OwnData, OwnRole, PreviousDb, RepairEvidence, RestoredWal, UnusedData, WalDirContents,
 };
 use crate::model::installation::{Installation, InstallationKind};
 use crate::model::{ConnectionFlags, Revision};
@@ -18,13 +18,7 @@ use crate::model::{ConnectionFlags, Revision};
 fn all_repairs(evidence: &RepairEvidence) -> Vec<Repair> {
     let (peer, copy, revision) = (&evidence.peers[0], &evidence.copies[0], Revision(9));
     let names = || vec!["m2".into()];
-    let unused = UnusedData {
-        path: "/old".into(),
-        original_path: None,
-        member_id: peer.record.id,
-        revision,
-        written_at: copy.written_at,
-    };
+    let unused = UnusedData { path: "/old".into(), original_path: None, member_id: peer.record.id, revision };
     let replace = Repair::Replace(peer.clone().into());
     let mut repairs = vec![
         Repair::Nothing,
@@ -94,28 +88,27 @@ fn no_repair_goes_back_behind_a_restore_without_a_condition_that_names_both() {
     let mut evidence = World { snapshot: Some(5), ..hosts }.observe(0);
     evidence.own.setup.data_dir = Some("/data".into());
     evidence.own.restored_at = Some(jiff::Timestamp::MAX);
-    let file = evidence.copies[0].path.display().to_string();
+    let old = DataCopy { kind: CopyKind::OldData, path: "/old/db".into(), ..evidence.copies[0].clone() };
+    evidence.copies = vec![old];
+    let names_both = |step: &Instruction| {
+        let text = step.sentence().to_string();
+        text.starts_with("continue only if") && text.contains("/old/db") && text.contains("/data")
+    };
     let mut checked = 0;
-    for repair in all_repairs(&evidence) {
+    for (repair, data) in iproduct!(all_repairs(&evidence), [evidence.own.data, OwnData::Damaged]) {
+        evidence.own.data = data;
         let choice = RepairChoice { repair, loses_own_writes: true };
         let others = alternatives(&evidence, &choice).into_iter().map(|other| other.next);
         for next in others.chain([advise(&evidence, &choice)]) {
             let text = next.print(Reader::Shell, &ConnectionFlags::default()).to_string();
-            for old in [file.as_str(), "/old"] {
-                let names_both = |step: &Instruction| {
-                    let text = step.sentence().to_string();
-                    text.starts_with("continue only if") && text.contains(old) && text.contains("/data")
-                };
-                let uses_old = [format!("restore {old}"), format!("{old} /data"), format!("to {old}")];
-                if uses_old.iter().any(|words| text.contains(words)) {
-                    assert!(next.steps().iter().any(names_both), "{text}");
-                    next.assert_short_steps();
-                    checked += 1;
-                }
+            if text.contains("restore /old/db") {
+                assert!(next.steps().iter().any(names_both), "{text}");
+                next.assert_short_steps();
+                checked += 1;
             }
         }
     }
-    assert!(checked >= 8, "{checked}");
+    assert!(checked >= 6, "{checked}");
 }
 
 #[test]

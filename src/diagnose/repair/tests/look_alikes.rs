@@ -102,7 +102,6 @@ fn former_data_may_have_been_replaced_on_purpose() {
         original_path: None,
         member_id: MemberId(1),
         revision: Revision(90),
-        written_at: jiff::Timestamp::UNIX_EPOCH,
     };
     let choice = RepairChoice { repair: Repair::PutBack(unused), loses_own_writes: true };
     assert_looks_first(&advise(&world(&[RUNNING]).observe(0), &choice));

@@ -64,13 +64,8 @@ fn observe(world: &mut World, variant: Variant) -> RepairEvidence {
         }
         Variant::DataMoved if own.data == OwnData::Missing => {
             let (member_id, revision) = (MemberId(OLD_CLUSTER * 10), Revision(NEWEST));
-            evidence.unused_data = Some(UnusedData {
-                path: "/old".into(),
-                original_path: None,
-                member_id,
-                revision,
-                written_at: evidence.read_at,
-            });
+            evidence.unused_data =
+                Some(UnusedData { path: "/old".into(), original_path: None, member_id, revision });
         }
         Variant::WalNotMoved if own.is_restored() && !own.is_running => {
             let (path, wal_dir) = ("/data/member/wal".into(), "/wal".into());

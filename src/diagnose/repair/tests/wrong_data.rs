@@ -58,8 +58,8 @@ fn member_never_joins_a_quorum_that_lacks_its_writes_without_a_choice() {
 fn unused_data_is_put_back_unless_its_member_was_removed_or_a_copy_is_newer() {
     let missing = (DataState::Missing, false, Link::Open);
     let member_id = world(&[STOPPED]).observe(0).own.id.unwrap();
-    let (revision, written_at) = (Revision(12), jiff::Timestamp::UNIX_EPOCH);
-    let unused = UnusedData { path: "/old".into(), original_path: None, member_id, revision, written_at };
+    let revision = Revision(12);
+    let unused = UnusedData { path: "/old".into(), original_path: None, member_id, revision };
     for (snapshot, listed_id, is_put_back) in
         [(12, member_id, true), (13, member_id, false), (12, MemberId(7), false)]
     {

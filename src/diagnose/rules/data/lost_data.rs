@@ -9,7 +9,8 @@
 //! 3. One member of several is now an empty cluster, and still alone: stop and replace it.
 //! 4. A former member does not respond, and may have the lost writes: do not start it.
 //! 5. The cluster is still empty, and this host has no files of a member: restore a snapshot.
-//! 6. Check the keys, and accept the change.
+//! 6. A restore has replaced the data of this host, and the old data is still there: keep or undo the restore.
+//! 7. Check the keys, and accept the change.
 //!
 //! A cluster is *still empty* if the change has left less than half of the old revision, and it has not reached
 //! that revision again.
@@ -31,7 +32,8 @@ use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::evidence::Evidence;
 use crate::diagnose::finding::RuleId;
 use crate::diagnose::repair::{
-    Repair, advise, advise_on_lone_member, advise_remote_restore, choose_repair, diagnose_on, repair_evidence,
+    Repair, advise, advise_after_restore, advise_on_lone_member, advise_remote_restore, choose_repair,
+    diagnose_on, repair_evidence,
 };
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::cluster::change::ClusterChange;
@@ -128,6 +130,12 @@ fn advise_on_change(
     }
     if evidence.is_none() && is_still_empty(view, change) {
         return advise_remote_restore(view, input.sources.restore_candidates);
+    }
+    if let Some(evidence) = evidence
+        && evidence.own.is_restored_after(change.before.at)
+        && let Some(next) = advise_after_restore(evidence)
+    {
+        return next;
     }
     advise_on_keys(input, change, evidence)
 }
