@@ -127,7 +127,8 @@ async fn revision_rises_also_on_a_host_that_has_lost_all_traces_of_two_restores(
     assert!(revision(&report) > last + 1, "{last}: {report}");
 
     let guide = host.expect("--installation=statefulset --dry-run", 0, "--mark-compacted").all();
-    let bump = guide.split_whitespace().find_map(|word| word.strip_prefix("--bump-revision=")).unwrap();
+    let (_, flags) = guide.split_once("etcdutl snapshot restore").unwrap();
+    let bump = flags.split_whitespace().find_map(|word| word.strip_prefix("--bump-revision=")).unwrap();
     assert!(2 + bump.parse::<i64>().unwrap() > last + 1, "{last}: {guide}");
 }
 
