@@ -23,7 +23,6 @@ pub mod cli;
 pub mod config;
 pub mod dashboard;
 pub mod diagnose;
-pub mod drill;
 pub mod etcd;
 mod glossary;
 pub mod host;
@@ -37,14 +36,9 @@ mod os;
 pub mod poll;
 pub mod prometheus;
 pub mod protobuf;
-#[cfg(test)]
-pub(crate) mod recorded_states;
 pub mod recording;
 mod resolver;
 pub mod sandbox;
 pub mod snapshot;
 #[cfg(test)]
-mod stored_samples;
-#[cfg(test)]
 pub(crate) mod testing;
-mod wal_replay;

@@ -1,10 +1,12 @@
-//! Real etcd processes on loopback in a temporary directory, for the lab, the restore drill and tests.
+//! Real etcd processes on loopback in a temporary directory, for the lab, the restore drill, the replay of a WAL and tests.
 //! Never a configured cluster.
 
 mod certs;
 mod cluster;
+pub mod drill;
 mod error;
 mod scratch;
+pub(crate) mod wal_replay;
 
 pub use certs::{CertValidity, SandboxTls};
 pub(crate) use cluster::parse_endpoint;

@@ -1,5 +1,8 @@
 //! Cluster views for tests, and functions that change them.
 
+pub(crate) mod recorded_states;
+mod stored_samples;
+
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 

@@ -102,7 +102,7 @@ pub fn summary(
 mod tests {
     use super::*;
     use crate::diagnose::{Diagnoser, Diagnosis, Sources};
-    use crate::recorded_states::{recorded_states, recorded_views};
+    use crate::testing::recorded_states::{recorded_states, recorded_views};
 
     #[test]
     fn verdict_has_each_clause_of_its_reason_and_no_headline_twice() {

@@ -8,7 +8,7 @@ use super::plan_text::PlanText;
 use crate::cli::output::{StreamStyle, TextReport};
 use crate::ops::Plan;
 use crate::ops::plan::{CheckResult, planner};
-use crate::recorded_states::{all_requests, losses, plan_inputs, recorded_states};
+use crate::testing::recorded_states::{all_requests, losses, plan_inputs, recorded_states};
 
 /// A sentence with a word that starts like one of these is about a quorum or a loss of data.
 const RISK_WORDS: [&str; 12] = [

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 
-use etcdtop::drill::ExpectedContents;
 use etcdtop::etcd::Dialer;
 use etcdtop::sandbox::SandboxOptions;
+use etcdtop::sandbox::drill::ExpectedContents;
 use etcdtop::snapshot::{Snapshot, SnapshotMetadata, Verification, verify_fast};
 use rustix::process::Signal;
 

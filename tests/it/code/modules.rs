@@ -20,11 +20,9 @@ const MODULES: &[(&str, &str)] = &[
     ("poll", "advice config etcd host kubectl model os"),
     ("diagnose", "advice glossary model poll"),
     ("sandbox", "etcd host model os snapshot"),
-    ("drill", "etcd host model os sandbox snapshot"),
-    ("wal_replay", "drill host model os sandbox snapshot"),
     ("lab::view", "model snapshot"),
     ("lab", "advice etcd host kubernetes lab::view model os sandbox snapshot"),
-    ("ops", "advice config diagnose drill etcd glossary host model os poll snapshot wal_replay"),
+    ("ops", "advice config diagnose etcd glossary host model os poll sandbox snapshot"),
     ("keys", "config etcd host kubernetes model ops os poll snapshot"),
     ("recording", "lab::view model ops os snapshot"),
     ("prometheus", "advice config diagnose etcd host model os poll recording resolver"),
@@ -34,7 +32,7 @@ const MODULES: &[(&str, &str)] = &[
         "advice config dashboard::state diagnose glossary lab::view model ops poll recording snapshot",
     ),
     ("dashboard::terminal", "dashboard::state model"),
-    ("stored_samples", "config host lab model ops os poll recording snapshot"),
+    ("testing", "config diagnose host lab lab::view model ops os poll recording snapshot"),
     (
         "dashboard",
         "advice config dashboard::state dashboard::terminal dashboard::ui diagnose etcd keys kubernetes \
@@ -42,7 +40,7 @@ const MODULES: &[(&str, &str)] = &[
     ),
     (
         "cli",
-        "advice config dashboard dashboard::state dashboard::terminal dashboard::ui diagnose drill etcd \
+        "advice config dashboard dashboard::state dashboard::terminal dashboard::ui diagnose etcd \
          host keys kubectl kubernetes lab lab::view model ops os poll prometheus recording sandbox \
          snapshot",
     ),
@@ -98,7 +96,11 @@ fn modules_use_only_the_modules_below_them() {
                     .chars()
                     .take_while(|c| c.is_alphanumeric() || matches!(c, '_' | ':'))
                     .collect();
-                let Some(used) = module_of(&path).filter(|used| *used != module) else { continue };
+                let Some(used) = module_of(&path) else { continue };
+                // Only tests are built with `testing`.
+                if used == module || used == "testing" {
+                    continue;
+                }
                 checked += 1;
                 let position = format!("{}:{}", file.display(), number + 1);
                 assert!(

@@ -13,7 +13,7 @@ use crate::cli::output::{StreamStyle, TextReport};
 use crate::dashboard::state::Keymap;
 use crate::diagnose::{Diagnoser, Finding, FindingKind, OutageRole, Sources, notices};
 use crate::model::{ClusterEvidence, ConnectionFlags, Severity, Verdict, VerdictKind};
-use crate::recorded_states::{NAMES, STATES, recorded_states, recorded_views};
+use crate::testing::recorded_states::{NAMES, STATES, recorded_states, recorded_views};
 use crate::testing::{cluster_without_findings, free_disk, host_usage, with_host, with_names};
 
 mod short_text;

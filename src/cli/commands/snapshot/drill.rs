@@ -20,10 +20,10 @@ use crate::cli::runtime::{
     Interruption, deadline_after, run_async, unless_interrupted, wait_for_end_without_suspend,
 };
 use crate::config::{OutputFormat, Settings, parse_positive_duration, snapshot_dir};
-use crate::drill::{DrillError, DrillReport, drill};
 use crate::host::{HostFiles, describe_needed_token, stored_setups};
 use crate::os::programs;
 use crate::os::signals::Signals;
+use crate::sandbox::drill::{DrillError, DrillReport, drill};
 use crate::snapshot::{SnapshotMetadata, Verification, is_outdated, list, verify_and_store};
 
 #[derive(Args, Debug)]

@@ -7,7 +7,7 @@ use crate::dashboard::state::overlay::plan::PlanDialog;
 use crate::model::{MemberState, Sentence};
 use crate::ops::plan::{CheckResult, Plan};
 use crate::ops::table::properties::Scope;
-use crate::recorded_states::{STATES, all_requests, losses, plan_inputs, recorded_states};
+use crate::testing::recorded_states::{STATES, all_requests, losses, plan_inputs, recorded_states};
 use crate::testing::{aws_cluster, replace_request, with_state};
 
 /// Returns the letters of a text, because a row can end anywhere.

@@ -24,11 +24,11 @@ use crate::model::text::quoted_path;
 use crate::model::{RaftIndex, Revision};
 use crate::ops::plan::conditions::Refusal;
 use crate::ops::plan::{CheckResult, PreflightCheck};
+use crate::sandbox::wal_replay::{WalReplayError, replay_wal};
 use crate::snapshot::{
     HistoryComparison, RestoredState, Snapshot, WalError, applied_index, cluster_release, compact_revision,
     compare_history, read_damaged_wal, read_wal,
 };
-use crate::wal_replay::{WalReplayError, replay_wal};
 
 impl MemberRestore {
     /// Compares the WAL with the db, and with what an earlier run has replayed.

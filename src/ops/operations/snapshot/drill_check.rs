@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
-use crate::drill::{DrillError, DrillReport, drill};
 use crate::os::programs;
+use crate::sandbox::drill::{DrillError, DrillReport, drill};
 use crate::snapshot::{Snapshot, SnapshotMetadata, Verification};
 
 const CANCEL_INTERVAL: Duration = Duration::from_millis(100);

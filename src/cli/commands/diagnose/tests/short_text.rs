@@ -13,7 +13,7 @@ use crate::diagnose::notices::{self, RemainingSteps};
 use crate::diagnose::{Finding, FindingKind, RuleId};
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::{ClusterEvidence, MemberState, Severity};
-use crate::recorded_states::{recorded_states, recorded_views};
+use crate::testing::recorded_states::{recorded_states, recorded_views};
 use crate::testing::with_host;
 
 /// Returns what the short report must say about a finding.

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::drill::{DrillError, READY_TIMEOUT, check_free_space, find_reason, restore};
+use super::drill::{DrillError, READY_TIMEOUT, check_free_space, find_reason, restore};
 use crate::host::binaries::Binaries;
 use crate::host::data::directory::DataDir;
 use crate::model::text::printable;
