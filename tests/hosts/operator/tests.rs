@@ -12,6 +12,8 @@ struct Script {
     /// The steps of each host, while the cluster is down.
     steps: [Value; 2],
     has_stale_finding: bool,
+    /// The findings whose steps the report prints. The second one has the repair.
+    findings_with_steps: Vec<usize>,
     /// The keys of each cluster that runs.
     clusters: RefCell<Vec<Vec<String>>>,
 }
@@ -32,7 +34,11 @@ impl Site for Script {
                                      "stage": "lasting", "steps": self.steps[host]});
                 let hidden =
                     json!({"name": "other", "line": "", "members": [], "steps": [{"command": "repair"}]});
-                (1, json!({"findings": [finding, hidden], "findings_with_steps": [0]}).to_string())
+                (
+                    1,
+                    json!({"findings": [finding, hidden], "findings_with_steps": self.findings_with_steps})
+                        .to_string(),
+                )
             }
             "missing; true" => (0, "bash: missing: command not found".into()),
             "false" => (1, String::new()),
@@ -71,7 +77,12 @@ impl Site for Script {
 
 /// The only key has the revision 2.
 fn operator(m1: Value, m2: Value) -> Operator<Script> {
-    let script = Script { steps: [m1, m2], has_stale_finding: false, clusters: RefCell::default() };
+    let script = Script {
+        steps: [m1, m2],
+        has_stale_finding: false,
+        findings_with_steps: vec![0],
+        clusters: RefCell::default(),
+    };
     Operator::new(script, vec![("key".into(), 2)])
 }
 
@@ -103,7 +114,11 @@ fn hosts_that_only_send_to_each_other_are_a_circle() {
 
 #[test]
 fn steps_that_need_explain_are_a_dead_end() {
-    assert_eq!(repair_by(&[]), Err(Failure::DeadEnd));
+    for (printed, result) in [(vec![0], Err(Failure::DeadEnd)), (vec![0, 1], Ok(()))] {
+        let mut operator = operator(json!([]), json!([]));
+        operator.site.findings_with_steps = printed;
+        assert_eq!(operator.repair(0), result);
+    }
 }
 
 #[test]
