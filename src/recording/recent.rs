@@ -21,8 +21,10 @@ const PART_SPAN: Duration = Duration::from_mins(5);
 /// The first record of each part is a full view, so that a reader can start there.
 #[derive(Debug)]
 struct RecordingPart {
+    /// Counts all parts, also those that were dropped.
+    number: u64,
     started_at: Timestamp,
-    /// Records that hold all data from before this part. Only those of the oldest part are read.
+    /// Records that hold all data from before this part. They are read only if the part before it is missing.
     start: Vec<u8>,
     records: Vec<u8>,
     /// Whether a critical state has started or ended in this part, or near it.
@@ -74,7 +76,9 @@ impl RecentRecording {
             bytes.shrink_to_fit();
             let has_incident =
                 self.incident_at.is_some_and(|incident| time_between(incident, at) < PART_SPAN);
+            let number = self.parts.back().map_or(0, |last| last.number + 1);
             self.parts.push_back(RecordingPart {
+                number,
                 started_at: at,
                 start: bytes,
                 records: Vec::new(),
@@ -132,10 +136,12 @@ impl RecentRecording {
 
 fn join_parts<'a>(parts: impl Iterator<Item = &'a RecordingPart>) -> Vec<u8> {
     let mut bytes = Vec::new();
+    let mut next_number = None;
     for part in parts {
-        if bytes.is_empty() {
+        if next_number != Some(part.number) {
             bytes.extend_from_slice(&part.start);
         }
+        next_number = Some(part.number + 1);
         bytes.extend_from_slice(&part.records);
     }
     bytes

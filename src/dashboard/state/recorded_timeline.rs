@@ -10,11 +10,12 @@ use super::message::{Message, ReplayEvent};
 use super::observation::Observation;
 use super::update::replay::new_state;
 use super::update::update;
-use crate::diagnose::{Episode, Finding};
+use crate::diagnose::{Episode, Finding, LifeStage};
 use crate::model::cluster::event::EventKind;
 use crate::model::units::shift_time;
 use crate::model::{ClusterId, Event, MemberId, Sentence, Severity, TimeSpan, VerdictKind, sentence};
 use crate::ops::journal::history::OperationHistory;
+use crate::ops::outcome::OperationOutcome;
 use crate::ops::plan::PlanId;
 use crate::recording::{Cursor, Recording, RecordingEntry};
 
@@ -79,6 +80,7 @@ impl RecordedTimeline {
         shown.events.drain(..shown.events.len().saturating_sub(KEPT_EVENTS));
         let known = shown.events.len();
         let clock_ahead = shown.clock_ahead;
+        let running = shown.operations.running().map(|operation| operation.plan.id.clone());
         update(state, Message::Replay(ReplayEvent::Entry(at, Box::new(entry.clone()))));
         let shown = &state.shown;
         match entry {
@@ -87,6 +89,12 @@ impl RecordedTimeline {
                 self.add_operation(shown, &operation.plan.id, operation.started_at(), &operation.plan.title);
                 // The dashboard has an event for the end of its own operation.
                 self.operations.insert(operation.plan.id, true);
+            }
+            // After a gap in a saved incident, the state of the operation stands for its events.
+            RecordingEntry::Started(operation) if running.as_ref() == Some(&operation.plan.id) => {
+                if let Some((end, at)) = &operation.end {
+                    self.add_end(shown, &operation.plan.title, end, TimeSpan::point(*at));
+                }
             }
             RecordingEntry::Journal(journal) => self.add_journal(shown, &journal),
             _ => {}
@@ -124,11 +132,15 @@ impl RecordedTimeline {
                 && let Some(has_end @ false) = self.operations.get_mut(&past.plan)
             {
                 *has_end = true;
-                let line = sentence!("{}: {}", &past.title, end.describe());
                 let time = past.ended_at.map_or(TimeSpan::new(at, shown.data_time), TimeSpan::point);
-                self.add_event(shown, operation_event(time, end.severity(), line));
+                self.add_end(shown, &past.title, end, time);
             }
         }
+    }
+
+    fn add_end(&mut self, shown: &Observation, title: &Sentence, end: &OperationOutcome, time: TimeSpan) {
+        let line = sentence!("{}: {}", title, end.describe());
+        self.add_event(shown, operation_event(time, end.severity(), line));
     }
 
     fn add_view(&mut self, shown: &Observation, clock_change: SignedDuration) {
@@ -159,7 +171,7 @@ impl RecordedTimeline {
             finding: finding.clone(),
             worst_severity: finding.severity,
             time,
-            is_open: finding.life.ended_at().is_none() && !finding.life.is_quiet(),
+            is_open: matches!(finding.life.stage, LifeStage::Lasting | LifeStage::Unknown),
         };
         let earlier = self.findings.extract_if(.., |old| {
             // Advice has no times of its own.
@@ -183,4 +195,82 @@ impl RecordedTimeline {
 
 const fn operation_event(time: TimeSpan, severity: Severity, line: Sentence) -> Event {
     Event { at: time.latest, time, severity, kind: EventKind::Operation, member: None, line }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::dashboard::state::update::replay::initial_entries;
+    use crate::diagnose::RuleId;
+    use crate::model::{Alarm, AlarmKind, ClusterEvidence};
+    use crate::ops::event::OperationEvent;
+    use crate::ops::journal::operation::Operation;
+    use crate::ops::plan::{DefragOptions, PlanRequest};
+    use crate::recording::{RecentRecording, RecordingMeta, frame};
+    use crate::testing::{defrag_plan, healthy, test_time};
+
+    fn at(second: i64) -> Timestamp {
+        test_time() + SignedDuration::from_secs(second)
+    }
+
+    fn view_at(second: i64) -> ClusterEvidence {
+        let mut view = healthy(3);
+        view.at = at(second);
+        view
+    }
+
+    /// Returns the timeline of the file that a dashboard saves. The first entry is part of an incident.
+    fn save_and_read(entries: Vec<(Timestamp, RecordingEntry)>) -> RecordedTimeline {
+        let meta = RecordingMeta::default();
+        let mut live = new_state(&meta, at(0), Vec::new(), DisplayStyle::default(), Keymap::default());
+        let mut recent = RecentRecording::default();
+        for (at, entry) in entries {
+            let known = initial_entries(&live.shown).into_iter();
+            recent.record(at, &entry, || known.map(|entry| (live.shown.data_time, entry)).collect()).unwrap();
+            if !recent.has_incident() {
+                recent.mark_incident(at);
+            }
+            update(&mut live, Message::Replay(ReplayEvent::Entry(at, Box::new(entry))));
+        }
+        let bytes = [frame::first_line(), recent.records()].concat();
+        RecordedTimeline::read(&Recording::from_bytes("test", bytes.into()).unwrap())
+    }
+
+    #[test]
+    fn operation_that_ends_in_the_gap_of_a_saved_incident_has_its_end() {
+        let mut entries = Vec::new();
+        for minute in 0..100 {
+            let view = view_at(minute * 60);
+            if minute == 2 {
+                let plan = defrag_plan(&view, &PlanRequest::Defragment(DefragOptions::default()));
+                entries.push((view.at, RecordingEntry::Started(Box::new(Operation::new(plan, view.at)))));
+            }
+            entries.push((view.at, RecordingEntry::View(Arc::new(view))));
+            if minute == 20 {
+                let end = RecordingEntry::Operation(OperationEvent::Ended(OperationOutcome::Done));
+                entries.push((at(minute * 60), end));
+            }
+        }
+        let timeline = save_and_read(entries);
+        let operations = timeline.events.iter().filter(|row| row.event.kind == EventKind::Operation);
+        assert_eq!(operations.map(|row| row.event.at).collect::<Vec<_>>(), [at(120), at(1_200)]);
+    }
+
+    #[test]
+    fn alarm_that_keeps_coming_back_ends_when_it_is_disarmed() {
+        let mut entries = Vec::new();
+        for second in 0..60 {
+            let mut view = view_at(second);
+            if second % 20 / 5 == 1 {
+                view.alarms = vec![Alarm { member: view.leader.unwrap(), kind: AlarmKind::NoSpace }];
+            }
+            entries.push((view.at, RecordingEntry::View(Arc::new(view))));
+        }
+        let timeline = save_and_read(entries);
+        let alarms = timeline.findings.iter().filter(|row| row.finding.key.rule == RuleId::AlarmNospace);
+        let times: Vec<_> = alarms.map(|row| (row.time.from, row.time.to, row.is_open)).collect();
+        assert_eq!(times, [(at(5), at(50), false)]);
+    }
 }

@@ -65,7 +65,9 @@ impl ReplaySeeker {
         let (record, entry) = self.cursor.next(recording)?;
         let mut marks = Vec::new();
         let at = record.from_start;
-        if let RecordingEntry::Started(operation) = &entry {
+        if let RecordingEntry::Started(operation) = &entry
+            && operation.is_running()
+        {
             let line = format!("{} begins", operation.plan.title);
             marks.push(ReplayMarker { at, severity: Severity::Note, line });
         }
