@@ -291,6 +291,22 @@ fn replaces_worst(new: &Finding, worst: &Finding) -> bool {
     new.severity > worst.severity || members.is_gt()
 }
 
+/// During an outage, the state of a member has no finding of its own. It has started before that finding.
+fn start_of_state(finding: &Finding, input: &Evidence<'_>) -> Timestamp {
+    let now = input.view.at;
+    if finding.role != Some(OutageRole::MissingMember) {
+        return now;
+    }
+    let mut start = None;
+    for key in &finding.members {
+        let Some(m) = key.find(input.view) else { return now };
+        let Some(failed_at) = input.history.watched.failed_since(key) else { return now };
+        // It may have failed in another way before.
+        start = start.max(Some(failed_at.max(m.since)));
+    }
+    start.unwrap_or(now).min(now)
+}
+
 /// A stall has its own rule against hiccups, so it needs no delay.
 fn is_stall(finding: &Finding, input: &Evidence<'_>) -> bool {
     input.signal_of(finding).is_some_and(Signal::is_slowest_call)
@@ -352,7 +368,7 @@ impl FindingTracker {
         for finding in found {
             if !finding.can_end() {
                 shown.push(finding);
-            } else if let Some(problem) = self.add(finding, now)
+            } else if let Some(problem) = self.add(finding, input)
                 && problem.is_open()
             {
                 shown.push(problem.to_finding());
@@ -372,8 +388,12 @@ impl FindingTracker {
     }
 
     /// Returns `None` for an old problem that is known already.
-    fn add(&mut self, finding: Finding, now: Timestamp) -> Option<&TrackedProblem> {
-        let episode = finding.life.episodes.last().copied().unwrap_or(Episode { from: now, to: now });
+    fn add(&mut self, finding: Finding, input: &Evidence<'_>) -> Option<&TrackedProblem> {
+        let now = input.view.at;
+        let episode = match finding.life.episodes.last() {
+            Some(episode) => *episode,
+            None => Episode { from: start_of_state(&finding, input), to: now },
+        };
         let is_lasting = finding.life.is_lasting();
         let is_quiet = finding.life.is_quiet();
         if !is_lasting && self.has_past_episode(&finding, episode) {

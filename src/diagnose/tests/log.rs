@@ -296,11 +296,12 @@ fn stop_and_rejected_flags_are_no_loop_after_the_repair() {
 }
 
 #[test]
-fn loop_does_not_count_the_restarts_after_other_exits() {
-    let mut log = runs(&[190, 130, 70, 10], Some(Stopped));
-    log.report.events.insert(0, (ago(200), Failed));
-    log.report.restarts = Some(8);
-    assert_eq!(judge(log)[0].measurement.unwrap().value.to_string(), "3");
+fn count_of_the_supervisor_only_stands_in_for_missing_logs() {
+    for (starts, count) in [(&[190, 130, 70, 10][..], "3"), (&[70, 10], "8")] {
+        let mut log = runs(starts, Some(Stopped));
+        log.report.restarts = Some(8);
+        assert_eq!(judge(log)[0].measurement.unwrap().value.to_string(), count);
+    }
 }
 
 #[test]

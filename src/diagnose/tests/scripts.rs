@@ -9,7 +9,7 @@ use itertools::Itertools;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::diagnose::timeline::entry::Entry;
-use crate::diagnose::{Diagnoser, Diagnosis, Sources, list_recent_events};
+use crate::diagnose::{Diagnoser, Diagnosis, Finding, Sources, list_recent_events};
 use crate::model::lease_call::{LeaseCall, LeaseOutcome};
 use crate::model::member::MemberLog;
 use crate::model::metrics::Histogram;
@@ -131,6 +131,7 @@ impl World {
                 let history = &mut self.watcher.as_mut().unwrap().diagnoser.history;
                 history.watched.add_operation(TimeSpan::new(parse_time(from), at));
             }
+            ["no", "leader"] => self.view.leader = None,
             [name, "leads", "term", term] => self.elect(index_of(name), Term(term.parse().unwrap())),
             [name, "boots"] => {
                 self.view = with_host(self.view.clone(), index_of(name), |_| {});
@@ -235,6 +236,13 @@ impl World {
                 stopped.map(format_span).collect()
             }
             "findings" => format_findings(followed),
+            "lives" => {
+                let parts = followed.ended.iter().flat_map(Finding::parts);
+                let lives = parts.filter_map(|f| Some((f.life.extent()?, f.line())));
+                lives
+                    .map(|(at, line)| format!("{} {line}", format_span(TimeSpan::new(at.from, at.to))))
+                    .collect()
+            }
             "report" => format_findings(&diagnoser.conclude_observation(view, &Sources::default())),
             "events" => {
                 events.iter().map(|event| format!("{} {}", format_span(event.time), event.line)).collect()

@@ -6,9 +6,10 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::entries::Timeline;
 use super::entry::{Entry, EntryKind, Source, Work};
+use crate::model::cluster::event::has_former_leader;
 use crate::model::metrics::RECENT;
 use crate::model::units::{shift_time, time_between};
-use crate::model::{ClusterView, MemberId, MemberKey, Term, TimeSpan};
+use crate::model::{ClusterView, MemberId, MemberKey, MemberState, Term, TimeSpan};
 
 const OPEN_OUTAGE: EntryKind = EntryKind::Outage { is_over: false };
 const OPERATION: EntryKind = EntryKind::Operation(Work::OfEtcdtop);
@@ -21,6 +22,8 @@ pub struct WatchedEvents {
     leader: Option<(MemberId, Option<Term>)>,
     /// No member has named another leader before this time.
     leader_known_at: Option<Timestamp>,
+    /// Whether an earlier view has had the state of each member.
+    has_seen_members: bool,
 }
 
 impl WatchedEvents {
@@ -42,19 +45,26 @@ impl WatchedEvents {
             failed.push(None);
         }
         for open in self.timeline.0.iter_mut().filter(|entry| entry.kind == OPEN_OUTAGE) {
-            let kind = EntryKind::Outage { is_over: !failed.contains(&open.member) };
+            open.kind = EntryKind::Outage { is_over: !failed.contains(&open.member) };
             failed.retain(|member| *member != open.member);
-            let time = TimeSpan::new(open.time.earliest, view.at);
-            *open = Entry::lasting(kind, open.member.take(), time, Source::Poll);
+            open.time = TimeSpan::new(open.time.earliest, view.at);
+            if let Some(duration) = &mut open.duration {
+                *duration = open.time.length();
+            }
         }
+        // An outage in the first view has started at an unknown time.
+        let duration = if self.has_seen_members { Some(Duration::ZERO) } else { None };
         let now = TimeSpan::point(view.at);
-        self.timeline
-            .insert(failed.into_iter().map(|member| Entry::lasting(OPEN_OUTAGE, member, now, Source::Poll)));
+        let outage = |member| Entry { duration, ..Entry::new(OPEN_OUTAGE, member, now, Source::Poll) };
+        self.timeline.insert(failed.into_iter().map(outage));
+        self.has_seen_members |= view.member_count() > 0 && !view.has_member_in(MemberState::Connecting);
     }
 
     /// The same leader in a higher term has won an election too.
     fn add_election(&mut self, view: &ClusterView) {
-        if let Some(leader) = view.leader {
+        if let Some(leader) = view.leader
+            && !has_former_leader(view, self.leader.and_then(|(_, term)| term))
+        {
             if let Some((last_leader, last_term)) = self.leader
                 && (leader != last_leader || (last_term.is_some() && last_term < view.term))
             {
@@ -83,6 +93,12 @@ impl WatchedEvents {
         let kind = EntryKind::Operation(Work::Save);
         self.timeline.retain(|known| known.kind != kind);
         self.timeline.insert(times.iter().map(|time| Entry::lasting(kind, None, *time, Source::Journal)));
+    }
+
+    /// Returns the first view of the outage that a member is still in.
+    pub fn failed_since(&self, member: &MemberKey) -> Option<Timestamp> {
+        let outage = self.timeline.0.iter().find(|entry| entry.kind == OPEN_OUTAGE && entry.is_of(member))?;
+        Some(outage.time.earliest)
     }
 
     /// Returns the new leaders of the last hour, each with the time of the first view that has shown it.

@@ -1,7 +1,7 @@
 //! Makes the timeline from all sources, the most exact one first: logs, polls, start times, counters.
 
 use itertools::Itertools;
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
 
 use super::entries::Timeline;
 use super::entry::{Entry, EntryKind, Source, Start, Work};
@@ -13,7 +13,7 @@ use crate::model::cluster::defragmentation::{Defragmentation, StallSource};
 use crate::model::log::LogReport;
 use crate::model::metrics::{RECENT, SAME_START};
 use crate::model::units::{shift_time, time_between};
-use crate::model::{ClusterEvidence, MemberId, MemberKey, TimeSpan};
+use crate::model::{ClusterEvidence, MemberId, MemberKey, MemberView, TimeSpan};
 
 const DEFRAGMENTATION: EntryKind = EntryKind::Operation(Work::Defragmentation);
 
@@ -48,7 +48,12 @@ impl Timeline {
         let time =
             |at| TimeSpan::new(at, shift_time(at, SignedDuration::from_secs(1)).min(evidence.at).max(at));
         let start = EntryKind::Start(Start::default());
-        self.add(starts.map(|at| Entry::new(start, member(), time(*at), Source::Process)).collect());
+        let mut new =
+            self.confirm(starts.map(|at| Entry::new(start, member(), time(*at), Source::Process)).collect());
+        if let Some(m) = evidence.member(id) {
+            new.retain(|entry| !self.has_logged_run(evidence, m, entry.time.earliest));
+        }
+        self.insert(new);
 
         let counted =
             |kind, name| history.periods(id, name).iter().filter_map(move |p| from_counter(kind, id, p));
@@ -63,6 +68,26 @@ impl Timeline {
             self.add(periods.filter_map(|p| from_counter(EntryKind::LostConnection(*peer), id, p)).collect());
         }
         self.add_counted_elections(evidence, history, id);
+    }
+
+    /// Returns whether the log has the process whose metrics have this start time, although at another time.
+    /// A jump of the clock moves that time, and k3s runs for long before it starts its etcd.
+    fn has_logged_run(&self, evidence: &ClusterEvidence, m: &MemberView, started_at: Timestamp) -> bool {
+        let Some(log) = evidence.known_log(m) else { return false };
+        let is_scraped_process =
+            m.metrics.as_ref().is_some_and(|sample| sample.started_at == Some(started_at));
+        let runs = self.runs(&MemberKey::of(m));
+        runs.iter().filter(|run| run.entry.is_from(Source::Log)).any(|run| {
+            let logged_at = run.entry.time.latest;
+            if started_at < logged_at {
+                return is_scraped_process && Some(logged_at) <= m.metrics_at;
+            }
+            match run.stop {
+                Some((stopped_at, _)) => started_at < stopped_at,
+                // A new process needs a moment for its first line.
+                None => time_between(started_at, log.read_at) > SAME_START,
+            }
+        })
     }
 
     /// A member also counts the old leader when it reconnects. So while polls show the term, the counter can only

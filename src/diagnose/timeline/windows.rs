@@ -23,7 +23,9 @@ const STOP_TIME: Duration = Duration::from_secs(60);
 const SETTLE_TIME: Duration = Duration::from_secs(10);
 /// After an operation, a member answers the calls that have waited, and catches up.
 const CATCH_UP_TIME: Duration = Duration::from_secs(5);
-/// A command does not know when an outage has started, so all time before its end counts.
+/// By default, the others notice the death of a leader within this time.
+const DETECTION_TIME: Duration = Duration::from_secs(2);
+/// If the start of an outage is unknown, all time before its end counts.
 const ALWAYS: Duration = Duration::MAX;
 /// The members answer one round of scrapes at slightly different times.
 /// So the period of one member touches the next period of another.
@@ -62,14 +64,15 @@ fn window(cause: &Entry, effect: Effect<'_>) -> Option<(Duration, Duration)> {
     const NONE: Duration = Duration::ZERO;
     let is_planned = matches!(cause.kind, EntryKind::Start(Start { is_in_loop: false, .. }));
     let hits = |member| cause.member.is_none() || cause.is_of(member);
+    let before_outage = if cause.duration.is_some() { DETECTION_TIME } else { ALWAYS };
     Some(match (effect, cause.kind) {
         (Disturbance, _) if is_planned => (RESTART_TIME, SAME_START),
         (LostPeer(m), _) if is_planned && hits(m) => (REBOOT_TIME, SAME_START),
-        (FailedCalls(_), Election { .. }) => (ALWAYS, SETTLE_TIME),
+        (FailedCalls(_), Election { .. }) => (DETECTION_TIME, SETTLE_TIME),
         (FailedCalls(m) | FailedMessages(m), EntryKind::Start(_) | Outage { is_over: true }) if hits(m) => {
-            (ALWAYS, SETTLE_TIME)
+            (before_outage, SETTLE_TIME)
         }
-        (Backlog(m), Outage { is_over: true }) if hits(m) => (ALWAYS, NONE),
+        (Backlog(m), Outage { is_over: true }) if hits(m) => (before_outage, NONE),
         (Delay | Stall | LogLine(_) | Announced, Operation(Work::OfEtcdtop)) => (NONE, CATCH_UP_TIME),
         (Delay, Operation(Work::Defragmentation)) if cause.time.length() <= MAX_DATED_SPAN => {
             (NONE, CATCH_UP_TIME)

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 
 use super::verdict::{Verdict, VerdictKind};
 use crate::model::{
-    ClusterView, MemberId, MemberState, MemberView, Outage, Sentence, Severity, TimeSpan, sentence,
+    ClusterView, MemberId, MemberState, MemberView, Outage, Sentence, Severity, Term, TimeSpan, sentence,
 };
 
 /// One line of the Events.
@@ -203,9 +203,7 @@ fn leader_change(before: &ClusterView, after: &ClusterView, events: &mut EventLi
         }
         return;
     };
-    // A member that was suspended still names the leader of its last term.
-    let is_old_term = before.term.zip(after.term).is_some_and(|(old, new)| new <= old);
-    if is_old_term && after.member(leader).is_some_and(|m| !m.state.is_responding()) {
+    if has_former_leader(after, before.term) {
         return;
     }
     let name = after.named(leader);
@@ -228,6 +226,13 @@ fn leader_change(before: &ClusterView, after: &ClusterView, events: &mut EventLi
             }
         }
     }
+}
+
+/// A member that was suspended still names the leader of its last term, which may be dead.
+pub(crate) fn has_former_leader(view: &ClusterView, known_term: Option<Term>) -> bool {
+    let is_old_term = known_term.zip(view.term).is_some_and(|(old, new)| new <= old);
+    let leader = view.leader.and_then(|id| view.member(id));
+    is_old_term && leader.is_some_and(|m| !m.state.is_responding())
 }
 
 /// Returns whether a view without a leader shows that there is none, and not only that it is unknown.
@@ -284,7 +289,6 @@ fn state_line(old: &MemberView, now: &MemberView) -> Sentence {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Term;
     use crate::model::cluster::verdict::assess_cluster;
     use crate::testing::healthy;
 

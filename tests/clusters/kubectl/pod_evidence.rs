@@ -99,5 +99,9 @@ async fn log_of_a_healthy_pod_is_judged_or_named_as_not_checked() {
         "pod-m1.json",
         &json!({"spec": {"containers": [{"name": "etcd"}]}, "status": status}).to_string(),
     );
-    expect(&["m1's disk is slow", "m1 is stopped by a signal repeatedly (7 times", "Liveness probe failed"]);
+    expect(&[
+        "m1's disk is slow",
+        "m1 is stopped by a signal repeatedly (restarts: 7",
+        "Liveness probe failed",
+    ]);
 }

@@ -173,11 +173,16 @@ impl JudgedLog<'_> {
         life
     }
 
-    /// The supervisor counts each restart. That is the length of the loop only if no run has ended otherwise.
-    fn count_runs(&self, runs: &[EtcdRun]) -> u64 {
-        let all = self.all_runs().unwrap_or_default();
-        let has_one_kind = all.iter().filter_map(|run| run.end).all_equal();
-        self.report.restarts.filter(|_| has_one_kind).unwrap_or_default().max(runs.len() as u64)
+    /// Returns the length of a loop, also as a text.
+    /// A supervisor also counts the restarts before the loop, so its number only stands in for missing logs.
+    fn count_runs(&self, runs: &[EtcdRun]) -> (u64, String) {
+        let logged = runs.len() as u64;
+        match self.report.restarts {
+            Some(restarts) if logged < MIN_RUNS && restarts > logged => {
+                (restarts, format!("restarts: {restarts}"))
+            }
+            _ => (logged, format!("{logged} times")),
+        }
     }
 
     /// Returns the runs in the log, the oldest first.
@@ -360,13 +365,11 @@ fn restart_loops(input: &Evidence<'_>, found: &mut FindingCollector) {
 fn report_loop(log: &JudgedLog<'_>, runs: &[EtcdRun], found: &mut FindingCollector) {
     let last = &runs[0];
     let (text, past_text, next) = log.explain_loop(last);
-    let count = log.count_runs(runs);
-    let line =
-        sentence!("{} {text} ({count} times, last after {})", log.named_member(), age(last.duration()));
+    let (count, times) = log.count_runs(runs);
+    let line = sentence!("{} {text} ({times}, last after {})", log.named_member(), age(last.duration()));
     let severity = if log.may_be_manual(runs) { Severity::Note } else { Severity::Warning };
     let f = found.add_from_log(log, severity, line, next);
-    f.past_statement =
-        sentence!("{} {past_text}", log.named_member()).with_detail(" ", format!("({count} times)"));
+    f.past_statement = sentence!("{} {past_text}", log.named_member()).with_detail(" ", format!("({times})"));
     if log.member.is_some() {
         f.life = log.life_of_loop(runs);
     }
