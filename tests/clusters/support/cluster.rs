@@ -10,7 +10,7 @@ use etcdtop::sandbox::{Sandbox, SandboxError, SandboxMember, SandboxOptions};
 use serde_json::Value;
 use tokio::sync::OnceCell;
 
-use super::capacity::{Reservation, reserve};
+use super::capacity::{Reservation, reserve, wait_for_turn};
 use crate::common::process::wait_until_stopped;
 use crate::common::proxy::FaultProxy;
 use crate::common::run::program;
@@ -140,6 +140,7 @@ impl TestCluster {
 
     async fn shared_of(cell: &'static OnceCell<Self>, members: usize) -> &'static Self {
         let spec = SandboxOptions { members, ..SandboxOptions::default() };
+        wait_for_turn().await;
         cell.get_or_init(|| Self::start_with(spec, None)).await
     }
 
