@@ -33,7 +33,8 @@ tools/scripts/fetch-tools --no-build $(1)
 endef
 
 demo: rust ## start a real, fragmented cluster of 3 members with Kubernetes-like load on this machine, and open the dashboard
-	@$(call fetch-during,demo,$(CARGO) build --locked --config profile.dev.package.etcdtop.debug-assertions=false)
+	@$(call fetch-during,demo,$(CARGO) build --locked --config profile.dev.package.etcdtop.debug-assertions=false \
+	--config profile.dev.package.etcdtop-diagnosis.debug-assertions=false)
 	@$(TARGET)/debug/etcdtop lab --members 3 --load kubernetes --fragmented
 
 # With setpriv, staging also stops if make gets SIGKILL.
@@ -83,11 +84,13 @@ test-dist: dist ## install, run and remove the files of make dist on old and emp
 	@tools/scripts/fetch-hosts-tools dist
 	@$(CARGO) test --locked --test hosts -- --ignored --test-threads=2 dist::
 
+# Only the first call of clippy lacks the methods for tests, as a release does.
 # With --all-targets, cargo leaves out the targets that have `test = false`, even if they are named.
 lint: rust ## check formatting and lints, also of the fuzz targets
 	@$(CARGO) fmt --version >/dev/null 2>&1 || { echo "make lint needs rustfmt: rustup component add rustfmt" >&2; exit 1; }
 	@$(CARGO) clippy --version >/dev/null 2>&1 || { echo "make lint needs clippy: rustup component add clippy" >&2; exit 1; }
-	@$(CARGO) fmt --check
+	@$(CARGO) fmt --all --check
+	@$(CARGO) clippy --locked -- -D warnings
 	@$(CARGO) clippy --locked --all-targets -- -D warnings
 	@$(CARGO) clippy --locked --test clusters --test hosts --test fuzz_targets -- -D warnings
 

@@ -18,19 +18,15 @@
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]
 
-pub mod advice;
 pub mod cli;
 pub mod config;
 pub mod dashboard;
-pub mod diagnose;
 pub mod etcd;
-mod glossary;
 pub mod host;
 pub mod keys;
 pub mod kubectl;
 pub mod kubernetes;
 pub mod lab;
-pub mod model;
 pub mod ops;
 mod os;
 pub mod poll;
@@ -42,3 +38,6 @@ pub mod sandbox;
 pub mod snapshot;
 #[cfg(test)]
 pub(crate) mod testing;
+
+use etcdtop_diagnosis::glossary;
+pub use etcdtop_diagnosis::{advice, diagnose, model};

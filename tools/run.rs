@@ -74,21 +74,20 @@ impl Run {
     pub fn output(&self) -> Vec<u8> {
         self.chunks
             .lock()
-            .map(|s| s.iter().flat_map(|(_, b)| b.iter().copied()).collect())
-            .unwrap_or_default()
+            .map_or_default(|s| s.iter().flat_map(|(_, b)| b.iter().copied()).collect())
     }
 
     /// The same, each part with its time.
     pub fn output_over_time(&self) -> Chunks {
-        self.chunks.lock().map(|chunks| chunks.clone()).unwrap_or_default()
+        self.chunks.lock().map_or_default(|chunks| chunks.clone())
     }
 
     pub fn chunks(&self) -> usize {
-        self.chunks.lock().map(|s| s.len()).unwrap_or_default()
+        self.chunks.lock().map_or_default(|s| s.len())
     }
 
     pub fn bytes(&self) -> usize {
-        self.chunks.lock().map(|s| s.iter().map(|(_, b)| b.len()).sum()).unwrap_or_default()
+        self.chunks.lock().map_or_default(|s| s.iter().map(|(_, b)| b.len()).sum())
     }
 
     pub fn write(&mut self, keys: &str) -> Result<()> {

@@ -10,9 +10,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::connect::{first_poll, print_endpoint_hint, read_journal};
 use crate::config::Settings;
+use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::{
-    Diagnoser, Diagnosis, Finding, MAX_COMMIT_TIME, NotRead, OperationEvidence, RecentEvent, Sources,
-    list_not_read,
+    Diagnoser, Diagnosis, Finding, Input, MAX_COMMIT_TIME, NotRead, OperationEvidence, Purpose, list_not_read,
 };
 use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView};
 use crate::ops::journal::evidence::operation_evidence;
@@ -34,10 +34,9 @@ pub enum Reach {
 /// The evidence of one command.
 pub struct Collector {
     pub poll: ClusterPoller,
-    pub view: Arc<ClusterEvidence>,
-    pub diagnoser: Diagnoser,
-    /// The past operations from the journal, and the running operation.
-    pub operations: Vec<RecentEvent>,
+    /// As it was read. A [`Diagnosis`] has the members as they are shown.
+    pub evidence: Arc<ClusterEvidence>,
+    diagnoser: Diagnoser,
     /// The journal, if it has an interrupted operation and no other one runs.
     pub interrupted: Option<OperationHistory>,
     operation_evidence: OperationEvidence,
@@ -52,14 +51,11 @@ pub struct Collector {
 impl Collector {
     /// Polls until the state of every member is known.
     pub async fn start(settings: &Settings, options: PollOptions) -> Result<Self> {
-        let (poll, view) = first_poll(settings, options).await?;
-        let mut diagnoser = Diagnoser::default();
-        diagnoser.history.push(&view);
+        let (poll, evidence) = first_poll(settings, options).await?;
         Ok(Self {
             poll,
-            view,
-            diagnoser,
-            operations: Vec::new(),
+            evidence,
+            diagnoser: Diagnoser::default(),
             interrupted: None,
             operation_evidence: OperationEvidence::default(),
             host_failure: None,
@@ -74,18 +70,21 @@ impl Collector {
     pub async fn once(settings: &Settings, options: PollOptions, reach: Reach) -> Result<Self> {
         let mut collector = Self::start(settings, options).await?;
         collector.read_sources(reach, HOST_TIMEOUT).await;
-        print_endpoint_hint(settings, &collector.view);
+        print_endpoint_hint(settings, &collector.evidence);
         Ok(collector)
     }
 
     /// Follows the polls and the clients of the members on this host until `end`.
-    pub async fn observe(&mut self, end: Instant, mut on_poll: impl FnMut(&ClusterEvidence, &Diagnosis)) {
-        let mut views = self.poll.views();
+    pub async fn follow(&mut self, end: Instant, mut on_diagnosis: impl FnMut(&Diagnosis)) {
+        let mut polls = self.poll.views();
+        let mut diagnosis = self.diagnose(Purpose::Check);
+        on_diagnosis(&diagnosis);
         self.follow_clients();
-        while let Ok(Ok(())) = timeout_at(end + self.time_to_decide(), views.changed()).await {
-            let view = Arc::clone(&views.borrow_and_update());
-            self.set_view(view).await;
-            on_poll(&self.view, &self.diagnoser.follow(&self.view, &Sources::default()));
+        while let Ok(Ok(())) = timeout_at(end + time_to_decide(diagnosis.evidence()), polls.changed()).await {
+            let evidence = Arc::clone(&polls.borrow_and_update());
+            self.set_evidence(evidence).await;
+            diagnosis = self.diagnose(Purpose::Follow);
+            on_diagnosis(&diagnosis);
             self.follow_clients();
             // On a slow host, the member is found only now.
             if self.is_usage_wanted && self.usage_task.is_none() {
@@ -94,21 +93,13 @@ impl Collector {
         }
     }
 
-    /// A busy member responds again within this time, or counts as hung. Unlike the dashboard, a command
-    /// cannot correct its verdict later.
-    fn time_to_decide(&self) -> Duration {
-        let has_busy_member = self.view.members.iter().any(MemberView::is_busy);
-        if has_busy_member { 2 * MAX_COMMIT_TIME } else { Duration::ZERO }
-    }
-
     /// Goes on to the next poll. It reads the operations again if one may explain that poll.
-    pub async fn set_view(&mut self, view: Arc<ClusterEvidence>) {
-        let before = std::mem::replace(&mut self.view, view);
-        let has_stall = self.view.members.iter().any(|m| is_stalled(m, &before));
-        if has_stall || self.operation_evidence.load.is_some() || before.alarms != self.view.alarms {
+    pub async fn set_evidence(&mut self, evidence: Arc<ClusterEvidence>) {
+        let before = std::mem::replace(&mut self.evidence, evidence);
+        let has_stall = self.evidence.members.iter().any(|m| is_stalled(m, &before));
+        if has_stall || self.operation_evidence.load.is_some() || before.alarms != self.evidence.alarms {
             self.read_operations().await;
         }
-        self.view = self.diagnoser.add_operations(&self.operation_evidence, &before, Arc::clone(&self.view));
     }
 
     /// Tests the lease path of the voters from now on. A fleet does without that.
@@ -121,24 +112,12 @@ impl Collector {
     /// Waits for the first result of [`Self::follow_lease_path`]. Only a slow or a broken path needs seconds.
     pub async fn wait_for_lease_path(&mut self) {
         if self.lease_path_task.is_some() {
-            self.poll.handle().wait_for_lease_path(Arc::make_mut(&mut self.view)).await;
-        }
-    }
-
-    /// Reads the clients of the members on this host while a finding needs them.
-    pub fn follow_needed_clients(&mut self) {
-        // These findings have no delay, so the clients are known when a finding is printed.
-        if self.has_local_member()
-            && self.diagnose(Sources::default()).findings.iter().any(Finding::needs_clients)
-        {
-            self.follow_clients();
-        } else {
-            self.client_task = None;
+            self.poll.handle().wait_for_lease_path(Arc::make_mut(&mut self.evidence)).await;
         }
     }
 
     fn has_local_member(&self) -> bool {
-        self.view.members.iter().any(|m| self.view.known_host(m).is_some())
+        self.evidence.members.iter().any(|m| self.evidence.known_host(m).is_some())
     }
 
     fn follow_clients(&mut self) {
@@ -150,16 +129,23 @@ impl Collector {
     /// Reads all processes of this host from now on, if it has a member. Waits at most `limit` for the first reading.
     pub async fn follow_usage(&mut self, limit: Duration) {
         self.is_usage_wanted = true;
-        if self.view.members.iter().any(|m| self.view.is_local(m)) {
+        if self.evidence.members.iter().any(|m| self.evidence.is_local(m)) {
             let poll = self.poll.handle();
             self.usage_task.get_or_insert_with(|| poll.follow_usage());
-            self.view = poll.wait_for_usage(Arc::clone(&self.view), limit).await;
+            self.evidence = poll.wait_for_usage(Arc::clone(&self.evidence), limit).await;
         }
     }
 
-    /// Reads all processes of this host only while a finding needs them.
-    pub async fn follow_needed_usage(&mut self) {
-        if self.diagnose(Sources::default()).findings.iter().any(Finding::needs_usage) {
+    /// Reads the clients and all processes of this host only while a finding needs them.
+    pub async fn follow_needed_sources(&mut self) {
+        // A check delays no finding, so these are known when the finding is printed.
+        let diagnosis = self.diagnose(Purpose::Check);
+        if diagnosis.findings().iter().any(Finding::needs_clients) {
+            self.follow_clients();
+        } else {
+            self.client_task = None;
+        }
+        if diagnosis.findings().iter().any(Finding::needs_usage) {
             self.follow_usage(HOST_TIMEOUT).await;
         } else {
             self.is_usage_wanted = false;
@@ -169,55 +155,56 @@ impl Collector {
 
     /// Reads the operations of etcdtop, and this host. After `limit`, the host is read on in the background.
     pub async fn read_sources(&mut self, reach: Reach, limit: Duration) {
-        let before = Arc::clone(&self.view);
         let reads_host = reach == Reach::ClusterAndHost;
-        let host = reads_host.then(|| tokio::spawn(read_host(self.poll.handle(), Arc::clone(&before))));
+        let host =
+            reads_host.then(|| tokio::spawn(read_host(self.poll.handle(), Arc::clone(&self.evidence))));
         let started_at = Instant::now();
         self.read_operations().await;
         if let Some(host) = host {
             self.host_failure = Some("reading them takes long: run `etcdtop diagnose`, which waits for them");
             if let Ok(Ok(view)) = timeout(limit.saturating_sub(started_at.elapsed()), host).await {
-                self.view = view;
+                self.evidence = view;
                 let is_stalled = self.poll.handle().has_stalled_inspection();
                 self.host_failure = is_stalled.then_some("reading them hangs: check the disk");
             }
         }
-        self.view = self.diagnoser.add_operations(&self.operation_evidence, &before, Arc::clone(&self.view));
     }
 
     /// An operation of etcdtop in another process is planned work, as on the dashboard.
     async fn read_operations(&mut self) {
-        let view = Arc::clone(&self.view);
+        let view = Arc::clone(&self.evidence);
         let journal = spawn_blocking(move || read_journal(&view));
-        let lock = match self.view.outage() {
+        let lock = match self.evidence.outage() {
             None => read_lock(&self.poll.handle()).await.unwrap_or_default(),
             Some(_) => LockStatus::Unknown,
         };
         let journal = journal.await.ok().flatten().unwrap_or_default();
         let running = OtherOperation::find(&journal, &lock, None);
         let running = running.as_ref();
-        let past = journal
-            .operations
-            .iter()
-            .filter(|past| running.is_none_or(|now| now.plan.as_ref() != Some(&past.plan)));
-        let past = past.filter_map(|past| Some((past.at?, past.title.to_string())));
-        let now =
-            running.map(|now| (now.since.unwrap_or(self.view.at), format!("{}, running now", now.title)));
-        self.operations =
-            past.chain(now).map(|(at, text)| RecentEvent::new(at, "etcdtop".into(), text)).collect();
-        self.operation_evidence = operation_evidence(&journal, running, None, &self.view, self.view.at);
+        self.operation_evidence =
+            operation_evidence(&journal, running, None, &self.evidence, self.evidence.at);
         let is_idle = running.is_none() && journal.lock_holder.is_none();
         self.interrupted =
             if is_idle && journal.resumable_operation().is_some() { Some(journal) } else { None };
     }
 
-    pub fn diagnose(&self, sources: Sources<'_>) -> Diagnosis {
-        self.diagnoser.conclude(&self.view, &sources)
+    pub fn diagnose(&mut self, purpose: Purpose) -> Diagnosis {
+        self.diagnose_with(Input { purpose, ..Input::default() })
+    }
+
+    /// Adds the poll and the operations to what the command has read itself.
+    pub fn diagnose_with(&mut self, input: Input<'_>) -> Diagnosis {
+        let evidence = Some(Arc::clone(&self.evidence));
+        self.diagnoser.observe(&Input { evidence, operations: Some(&self.operation_evidence), ..input })
+    }
+
+    pub const fn history(&self) -> &ClusterHistory {
+        self.diagnoser.history()
     }
 
     pub fn not_read(&self) -> Vec<NotRead> {
         let files = self.host_failure.map(|reason| NotRead::files(reason.into()));
-        list_not_read(&self.view).into_iter().chain(files).collect()
+        list_not_read(&self.evidence).into_iter().chain(files).collect()
     }
 
     /// Warns if the verdict lacks the files of this host.
@@ -226,6 +213,12 @@ impl Collector {
             warning!("the files of the etcd on this host were not checked, because {reason}");
         }
     }
+}
+
+/// A busy member responds again within this time, or counts as hung. Unlike the dashboard, a command
+/// cannot correct its verdict later.
+fn time_to_decide(view: &ClusterView) -> Duration {
+    if view.members.iter().any(MemberView::is_busy) { 2 * MAX_COMMIT_TIME } else { Duration::ZERO }
 }
 
 /// A member that stays hung does not count, so that a long outage causes no further reads.

@@ -254,7 +254,7 @@ pub fn describe_change(evidence: &ClusterEvidence) -> Option<Refusal> {
 
 /// Returns the verdict of one poll, for the message of a command that cannot go on.
 pub fn first_verdict(evidence: &ClusterEvidence) -> Verdict {
-    Diagnoser::once(evidence, &Sources::default()).verdict
+    Diagnoser::once(evidence, &Sources::default()).verdict().clone()
 }
 
 pub fn verdict_line(verdict: &Verdict) -> Sentence {

@@ -101,7 +101,7 @@ pub fn summary(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::diagnose::{Diagnoser, Diagnosis, Sources};
+    use crate::diagnose::{Diagnoser, Sources};
     use crate::testing::recorded_states::{recorded_states, recorded_views};
 
     #[test]
@@ -109,9 +109,10 @@ mod tests {
         let mut with_rest = 0;
         for file in recorded_states() {
             let view = recorded_views(&file).pop().unwrap();
-            let Diagnosis { verdict, findings, .. } = Diagnoser::once(&view, &Sources::default());
-            let summary = summary(&view, &verdict, &findings, 50);
-            let rest = rest_of_reason(&verdict, &findings, &summary);
+            let diagnosis = Diagnoser::once(&view, &Sources::default());
+            let (verdict, findings) = (diagnosis.verdict(), diagnosis.findings());
+            let summary = summary(&view, verdict, findings, 50);
+            let rest = rest_of_reason(verdict, findings, &summary);
             let text = format!("{summary}\n{rest}");
             for clause in verdict.reason.parts().split(|part| matches!(part, Part::Detail(_))) {
                 assert!(text.contains(&Sentence::join(clause, "").to_string()), "{}: {text}", file.display());

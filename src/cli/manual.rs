@@ -121,7 +121,7 @@ fn main_page() -> Result<Vec<u8>> {
     )]);
     roff.control("SH", ["COMMANDS"]);
     for command in grammar.get_subcommands() {
-        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+        let about = command.get_about().map_or_default(ToString::to_string);
         add_definition(&mut roff, &format!("etcdtop {}", command.get_name()), &about);
     }
     roff.to_writer(&mut out)?;

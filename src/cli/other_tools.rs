@@ -85,11 +85,11 @@ impl<'a> CommandLine<'a> {
 
     /// Returns a message for each flag of another tool, if `error` is about such a flag.
     pub fn explain(&self, error: &clap::Error) -> Vec<String> {
-        let flag = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
+        let flag = error.get(ContextKind::InvalidArg).map_or_default(ToString::to_string);
         if error.kind() == ErrorKind::TooManyValues && flag.starts_with("--") {
             return vec![format!("{flag} takes no value: write it alone for true, and remove it for false")];
         }
-        let value = error.get(ContextKind::InvalidValue).map(ToString::to_string).unwrap_or_default();
+        let value = error.get(ContextKind::InvalidValue).map_or_default(ToString::to_string);
         if flag.starts_with("--output") && ["fields", "protobuf"].contains(&value.as_str()) {
             return vec![format!("-w {value} is not supported: {FORMAT_ADVICE}")];
         }

@@ -69,7 +69,7 @@ pub fn named_endpoints(inputs: &Inputs<'_>) -> Result<Option<Vec<Endpoint>>, Con
     let text = match layers.find_flag("endpoints") {
         Some(flag) => flag.value,
         None if layers.context.is_none() => return Ok(None),
-        None => layers.find_in_file("endpoints").map(|text| text.value).unwrap_or_default(),
+        None => layers.find_in_file("endpoints").map_or_default(|text| text.value),
     };
     Endpoint::parse_list(&text).map(Some).map_err(|error| ConfigError::Invalid(error.to_string()))
 }
@@ -491,7 +491,7 @@ impl SettingsReader<'_> {
                 // etcdctl calls its plain output `simple`.
                 parse_choice(if text == "simple" { "table" } else { text })
             })?,
-            keys: file.map(|f| f.keys.clone()).unwrap_or_default(),
+            keys: file.map_or_default(|f| f.keys.clone()),
             has_contexts: file.is_some_and(|f| !f.contexts.is_empty()),
             twin_contexts: [].into(),
             warnings: std::mem::take(&mut self.warnings),

@@ -300,7 +300,7 @@ impl Settings {
             return String::new();
         }
         match self.endpoints.value.as_slice() {
-            [] => self.discovery_srv.as_ref().map(|domain| domain.value.clone()).unwrap_or_default(),
+            [] => self.discovery_srv.as_ref().map_or_default(|domain| domain.value.clone()),
             [one] => one.to_string(),
             [first, rest @ ..] => format!("{first} +{}", rest.len()),
         }

@@ -175,7 +175,7 @@ impl Connection {
     pub(crate) async fn member_list(&self, limit: Duration) -> Result<MemberList, EtcdError> {
         let reply = self.call(limit, || async { self.client.cluster().member_list().await }).await?;
         let (cluster, member, term) =
-            reply.header().map(|h| (h.cluster_id(), h.member_id(), h.raft_term())).unwrap_or_default();
+            reply.header().map_or_default(|h| (h.cluster_id(), h.member_id(), h.raft_term()));
         let members = reply.members().iter().map(|m| ListedMember {
             id: MemberId(m.id()),
             name: UntrustedText::from(m.name()),

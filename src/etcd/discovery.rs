@@ -18,7 +18,7 @@ pub struct DiscoveryError(pub String);
 
 /// Returns the SRV names, the one for TLS first, as in etcdctl.
 fn names(domain: &str, service_name: Option<&str>) -> [String; 2] {
-    let suffix = service_name.filter(|n| !n.is_empty()).map(|n| format!("-{n}")).unwrap_or_default();
+    let suffix = service_name.filter(|n| !n.is_empty()).map_or_default(|n| format!("-{n}"));
     let domain = domain.trim_end_matches('.');
     [format!("_etcd-client-ssl{suffix}._tcp.{domain}."), format!("_etcd-client{suffix}._tcp.{domain}.")]
 }

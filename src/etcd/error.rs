@@ -27,7 +27,7 @@ pub enum EtcdError {
     /// The TCP handshake got no response. A firewall may drop the packets.
     #[error("no response to a TCP connect within {}: the host is down, or packets are dropped", units::latency(*.after))]
     ConnectTimeout { after: Duration },
-    #[error("{reason}{}", .remedy.map(|remedy| format!(": {remedy}")).unwrap_or_default())]
+    #[error("{reason}{}", .remedy.map_or_default(|remedy| format!(": {remedy}")))]
     Tls { reason: String, remedy: Option<&'static str> },
     #[error("{0}: {remedy}", remedy = .0.remedy().join("; "))]
     UntrustedServer(#[from] UntrustedServer),

@@ -398,7 +398,7 @@ fn explain_certificate(reason: &CertificateError, expected_name: &str) -> EtcdEr
         CertificateError::ExpiredContext { not_after, .. } => {
             let end =
                 i64::try_from(not_after.as_secs()).ok().and_then(|s| jiff::Timestamp::from_second(s).ok());
-            let when = end.map(|t| format!(" on {}", t.strftime("%Y-%m-%d"))).unwrap_or_default();
+            let when = end.map_or_default(|t| format!(" on {}", t.strftime("%Y-%m-%d")));
             EtcdError::tls(format!("the server's certificate expired{when}"), Some("renew it"))
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {

@@ -64,7 +64,7 @@ impl HostFiles {
     }
 
     pub(super) fn accounts(&self) -> Accounts {
-        self.checked_path(Accounts::DIRECTORY).map(|etc| Accounts::read(&etc)).unwrap_or_default()
+        self.checked_path(Accounts::DIRECTORY).map_or_default(|etc| Accounts::read(&etc))
     }
 
     /// Returns false if the mount hangs.

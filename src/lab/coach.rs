@@ -16,8 +16,7 @@ use super::scenario::{MYSTERY, Scenario};
 use super::texts::CodeSource;
 use super::view::diagram::Diagram;
 use super::view::{ActionChoice, CoachEvent, CoachView, ScenarioState, WatcherView};
-use crate::model::cluster::event::diff_views;
-use crate::model::cluster::verdict::assess_cluster;
+use crate::diagnose::describe_changes;
 use crate::model::text::printable;
 use crate::model::{ClusterEvidence, Outage};
 use sandbox_menu::{OfferedGroup, SandboxMenu};
@@ -131,7 +130,7 @@ impl Coach {
     }
 
     fn groups(&self) -> Vec<OfferedGroup> {
-        self.sandbox_menu().map(|menu| menu.groups()).unwrap_or_default()
+        self.sandbox_menu().map_or_default(|menu| menu.groups())
     }
 
     /// Returns `None` if the menu does not have this choice any more.
@@ -318,9 +317,8 @@ impl Coach {
     /// Adds what changed since the last view, and the effect on clients.
     fn report_changes(&mut self, evidence: &ClusterEvidence, observation: &LabObservation) {
         let Some(before) = self.now.clone() else { return };
-        let verdicts = (assess_cluster(&before), assess_cluster(evidence));
-        for event in diff_views(&before, evidence, (&verdicts.0, &verdicts.1)) {
-            self.add_change(evidence.at, event.line.to_string());
+        for line in describe_changes(&before, evidence) {
+            self.add_change(evidence.at, line.to_string());
         }
         for (name, now) in &observation.write_probes {
             let worked = self.observation.write_probes.get(name).is_none_or(|before| before.works);

@@ -210,7 +210,7 @@ impl ObservationSources {
     async fn observe(&self) -> LabObservation {
         let host = self.host.clone();
         LabObservation {
-            write_probes: self.write_probes.as_ref().map(|f| f.borrow().clone()).unwrap_or_default(),
+            write_probes: self.write_probes.as_ref().map_or_default(|f| f.borrow().clone()),
             consumer: self.consumer.as_ref().map(|c| c.borrow().clone()),
             // A slow disk must not block the coach.
             host: spawn_blocking(move || host.observe()).await.unwrap_or_default(),

@@ -207,7 +207,7 @@ impl MountChecker {
             let needs_probe = !is_root && !KERNEL_TYPES.contains(&mount.fs_type.as_str());
             self.devices.insert(mount.mount_point.clone().into(), needs_probe.then(|| mount.majmin.clone()));
         }
-        let answered = self.probe.as_mut().map(ProbeProcess::take_late_replies).unwrap_or_default();
+        let answered = self.probe.as_mut().map_or_default(ProbeProcess::take_late_replies);
         lock(&HUNG_MOUNTS).retain(|hung| {
             let is_mounted = self.devices.values().flatten().any(|device| *device == hung.device);
             is_mounted && !answered.contains(&hung.probed)

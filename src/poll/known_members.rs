@@ -25,7 +25,7 @@ pub(crate) struct KnownMembers {
 pub(super) fn recall(settings: &Settings) -> Vec<ListedMember> {
     let Some((authority, file)) = authority(settings).zip(file()) else { return Vec::new() };
     let known = stored::read::<KnownMembers>(&file).unwrap_or_default();
-    known.filter(|known| known.authority == authority).map(|known| known.members).unwrap_or_default()
+    known.filter(|known| known.authority == authority).map_or_default(|known| known.members)
 }
 
 /// Returns the other members that the configuration of this host names, for its first run.

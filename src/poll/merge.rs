@@ -763,7 +763,7 @@ impl Merger {
             return;
         }
         row.has_peers = has_peers;
-        let mut detail = row.detail.as_ref().map(ToString::to_string).unwrap_or_default();
+        let mut detail = row.detail.as_ref().map_or_default(ToString::to_string);
         match (has_peers, origin) {
             (Some(true), _) => row.state = MemberState::OutOfReach,
             (Some(false), _) => detail.push_str(self.describe_absence(row)),

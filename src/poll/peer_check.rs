@@ -76,7 +76,7 @@ impl PeerCheckOptions {
     /// returned.
     pub fn memory(&self, is_first: bool) -> RememberedState {
         let mut snapshot_directories =
-            state_directory().map(|state| remembered_snapshot_directories(&state)).unwrap_or_default();
+            state_directory().map_or_default(|state| remembered_snapshot_directories(&state));
         snapshot_directories.extend(self.snapshot_directory.clone());
         let context = self.context.clone();
         if !is_first {

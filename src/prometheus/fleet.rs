@@ -5,6 +5,7 @@ mod queries;
 
 use std::cell::RefCell;
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use itertools::Itertools;
@@ -17,9 +18,9 @@ use super::cluster::{ScrapedCluster, TargetKey, clusters};
 use super::error::PrometheusError;
 use super::search::{QueryTime, instances_of, no_metrics};
 use crate::config::PrometheusSettings;
-use crate::diagnose::{self, Diagnoser, Finding, Sources, notices};
+use crate::diagnose::{Diagnoser, Diagnosis, Input, Purpose, Sources};
 use crate::model::cluster::fleet::ClusterSummary;
-use crate::model::{ClusterEvidence, ClusterView};
+use crate::model::{ClusterView, Sentence};
 
 pub use self::queries::fleet_queries;
 
@@ -46,8 +47,7 @@ pub struct ScrapedFleet {
 #[derive(Debug)]
 pub struct FleetDiagnosis<'a> {
     pub cluster: &'a ScrapedCluster,
-    pub view: ClusterEvidence,
-    pub findings: Vec<Finding>,
+    pub diagnosis: Diagnosis,
     pub summary: ClusterSummary,
 }
 
@@ -116,17 +116,16 @@ impl ScrapedFleet {
         if self.has_short_names {
             view.shorten_names();
         }
-        let mut findings = Diagnoser::once(&view, &Sources::default()).findings;
-        if let Some(line) = label_problem {
-            let finding = notices::prometheus_labels(line);
-            findings.insert(findings.partition_point(|f| f.severity > finding.severity), finding);
-        }
+        let label_problem = label_problem.map(Sentence::from);
+        let sources = Sources { label_problem: label_problem.as_ref(), ..Sources::default() };
+        let diagnosis =
+            Diagnoser::default().observe(&Input { sources, ..Input::new(Arc::new(view), Purpose::Check) });
         let summary = ClusterSummary {
             rate: if answers.is_stale() { None } else { answers.write_rate },
             answered: scraped_at,
             selector: Some(cluster.selector.clone()),
-            ..diagnose::summary(&view, &findings)
+            ..diagnosis.summary()
         };
-        FleetDiagnosis { cluster, view, findings, summary }
+        FleetDiagnosis { cluster, diagnosis, summary }
     }
 }

@@ -11,11 +11,10 @@ use super::member_rows::AlarmSigns;
 use super::response::{Labels, Series};
 use super::targets::{TargetSeries, Targets};
 use super::views::for_each_view;
+use crate::diagnose::describe_changes;
 use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::history::forecast::{Confidence, ForecastResult, forecast};
 use crate::diagnose::history::past::PastHistory;
-use crate::model::cluster::event::diff_views;
-use crate::model::cluster::verdict::assess_cluster;
 use crate::model::{Alarm, AlarmKind, Bytes, ClusterEvidence};
 use crate::testing::{healthy, test_time, with_time};
 
@@ -54,13 +53,8 @@ impl Samples {
         targets.add(response, &cluster, None, [at(0), at(100)]).unwrap();
         let (mut before, mut events) = (ClusterEvidence::default(), Vec::new());
         for_each_view(&targets.members(&cluster).unwrap(), at(0), at(100), |view, _| {
-            let verdicts = (&assess_cluster(&before), &assess_cluster(view));
             let second = view.at.duration_since(at(0)).as_secs();
-            events.extend(
-                diff_views(&before, view, verdicts)
-                    .into_iter()
-                    .map(|event| format!("{second} {}", event.line)),
-            );
+            events.extend(describe_changes(&before, view).into_iter().map(|line| format!("{second} {line}")));
             before = view.clone();
         });
         events

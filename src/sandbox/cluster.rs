@@ -391,7 +391,7 @@ impl Sandbox {
 
     /// Returns up to 8 lines of a member's log: from its last fatal line on, or else the last ones.
     pub fn log_end(&self, index: usize) -> String {
-        self.members.get(index).map(SandboxMember::log_end).unwrap_or_default()
+        self.members.get(index).map_or_default(SandboxMember::log_end)
     }
 }
 

@@ -69,7 +69,7 @@ pub fn restored_members(
 ) -> Result<Vec<(String, Vec<String>)>, UnknownMembersError> {
     let mut members = Vec::new();
     if named.is_empty() {
-        let listed = metadata.map(|s| s.members.as_slice()).unwrap_or_default();
+        let listed = metadata.map_or_default(|s| s.members.as_slice());
         let voters = listed.iter().filter(|m| !m.learner && !m.name.is_empty() && !m.peer_urls.is_empty());
         members = voters.map(|m| (m.name.clone(), m.peer_urls.clone())).collect();
     }

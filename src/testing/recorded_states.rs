@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::diagnose::Diagnoser;
+use crate::diagnose::{Diagnoser, Sources};
 use crate::model::{AlarmKind, ClusterEvidence, ClusterView, MemberView, Sentence};
 use crate::ops::operations::delete::{DeleteRequest, DeleteTarget};
 use crate::ops::operations::member::{MemberRequest, NewMember};
@@ -42,7 +42,7 @@ pub(crate) fn recorded_views(file: &Path) -> Vec<Arc<ClusterEvidence>> {
 pub(crate) fn plan_inputs(file: &Path) -> Vec<PlanInput> {
     let view = recorded_views(file).pop().unwrap();
     let input = PlanInput {
-        findings: Diagnoser::findings_for_plan(&view),
+        findings: Diagnoser::once(&view, &Sources::default()).findings_for_plan(),
         snapshot_directory: "/backups".into(),
         ..PlanInput::new(&view, "etcd-7bf2", "etcdtop/proof")
     };

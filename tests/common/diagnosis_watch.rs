@@ -67,15 +67,15 @@ impl DiagnosisWatch {
         tokio::time::timeout(wait_timeout(), self.views.changed()).await.unwrap().unwrap();
         let view = Arc::clone(&self.views.borrow_and_update());
         let diagnosis = self.diagnoser.follow(&view, &Sources::default());
-        self.findings = diagnosis.findings;
-        self.ended = diagnosis.ended;
-        self.signals = diagnosis.signals;
+        self.findings = diagnosis.findings().to_vec();
+        self.ended = diagnosis.ended().to_vec();
+        self.signals = diagnosis.signals().to_vec();
         self.view = Arc::clone(&view);
         view
     }
 
     pub const fn history(&self) -> &ClusterHistory {
-        &self.diagnoser.history
+        self.diagnoser.history()
     }
 
     fn readings(&self, member: usize, signal: &str) -> impl Iterator<Item = &Reading> {

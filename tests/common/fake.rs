@@ -121,7 +121,6 @@ async fn reply<T: Clone>(delay: Duration, response: Option<&Result<T, Status>>) 
 impl PbMaintenanceService for FakeService {
     async fn status(&self, _: Request<PbStatusRequest>) -> FakeReply<PbStatusResponse> {
         let lost = &self.0.lost_status_calls;
-        #[allow(clippy::incompatible_msrv, reason = "`make dist` builds no tests")]
         if lost.try_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1)).is_ok() {
             return Err(Status::unavailable("transport is closing"));
         }

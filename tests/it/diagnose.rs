@@ -2,4 +2,6 @@
 
 mod log_files;
 mod mixin;
+mod named_log;
+mod scripts;
 pub mod states;

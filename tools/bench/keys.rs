@@ -126,7 +126,7 @@ fn best_of_three(command: &str, client: &Client) -> Result<Measurement> {
         best.output = String::from_utf8(child.wait_with_output()?.stdout)?;
         best.time = best.time.min(started_at.elapsed());
     }
-    best.longest_put = longest.lock().map(|longest| *longest).unwrap_or_default();
+    best.longest_put = longest.lock().map_or_default(|longest| *longest);
     Ok(best)
 }
 

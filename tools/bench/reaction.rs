@@ -125,7 +125,7 @@ struct Observer<'a> {
 
 impl Observer<'_> {
     fn has_symptom(&self, m: &MemberView) -> bool {
-        let findings = &self.state.shown.findings;
+        let findings = self.state.shown.findings();
         match self.symptom {
             Symptom::State(state) => m.state == state,
             Symptom::Slow(layer) => {
@@ -149,17 +149,19 @@ impl Observer<'_> {
     fn rows_in_present_tense(&self) -> Vec<String> {
         let shown = &self.state.shown;
         let mut rows = Vec::new();
-        for m in shown.view.members.iter().filter(|m| m.state != MemberState::Ok) {
+        for m in shown.evidence().members.iter().filter(|m| m.state != MemberState::Ok) {
             rows.push(format!("{}: {}", m.label(), m.state.label()));
         }
-        rows.extend(shown.findings.iter().filter(|f| self.is_present_tense(f)).map(|f| f.line().to_string()));
+        rows.extend(
+            shown.findings().iter().filter(|f| self.is_present_tense(f)).map(|f| f.line().to_string()),
+        );
         rows
     }
 
     fn member_states(&self) -> String {
         let shown = &self.state.shown;
-        let label = |m| member_problem(&shown.view, &shown.findings, m).map(|(_, label)| label);
-        shown.view.members.iter().map(|m| label(m).unwrap_or(m.state.label())).join(", ")
+        let label = |m| member_problem(shown.evidence(), shown.findings(), m).map(|(_, label)| label);
+        shown.evidence().members.iter().map(|m| label(m).unwrap_or(m.state.label())).join(", ")
     }
 
     async fn next_view(&mut self) -> Result<()> {
@@ -183,7 +185,7 @@ impl Observer<'_> {
 
     fn record_marks(&mut self) {
         let Some(faulty) = self.faulty_member.clone() else { return };
-        let view = Arc::clone(&self.state.shown.view);
+        let view = Arc::clone(self.state.shown.evidence());
         for m in &view.members {
             if !self.has_symptom(m) {
                 continue;
@@ -200,7 +202,7 @@ impl Observer<'_> {
 
     fn trace(&self, text: &str) {
         if std::env::var_os("BENCH_VERBOSE").is_some() {
-            eprintln!("{} {}: {text}", self.state.shown.view.at.strftime("%T"), self.case);
+            eprintln!("{} {}: {text}", self.state.shown.evidence().at.strftime("%T"), self.case);
         }
     }
 
@@ -239,7 +241,7 @@ impl Observer<'_> {
     /// Returns the cells of the results.
     async fn measure(&mut self, fault: Fault, role: Role) -> Result<[String; 3]> {
         self.watch_for(WARM_UP).await?;
-        let view = Arc::clone(&self.state.shown.view);
+        let view = Arc::clone(self.state.shown.evidence());
         let member = view.members.iter().find(|m| m.role == role).ok_or_eyre("the lab has no leader")?;
         ensure!(!self.has_symptom(member), "the member is marked before the fault: use an idle machine");
         let mut slots = (0..view.members.len()).map(MemberSlot::At);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use color_eyre::Result;
-use etcdtop::diagnose::{Diagnoser, Finding, FindingKey, Sources};
+use etcdtop::diagnose::{Diagnoser, Finding, FindingKey, Input, Purpose};
 use etcdtop::etcd::{ConnectionOptions, Dialer};
 use etcdtop::model::{ConnectionFlags, Endpoint, Severity};
 use etcdtop::poll::{ClusterPoller, HUNG_TIMEOUT, HostDemand, PollOptions};
@@ -105,21 +105,21 @@ pub async fn watch(
     let end = Instant::now() + length;
     while let Ok(Ok(())) = timeout(end.saturating_duration_since(Instant::now()), views.changed()).await {
         let view = views.borrow_and_update().clone();
-        let found = diagnoser.follow(&view, &Sources::default()).findings;
+        let diagnosis = diagnoser.observe(&Input::new(view.clone(), Purpose::Follow));
         report.views += 1;
         report.lease_tests.extend(view.members.iter().filter_map(|m| Some(m.lease_call?.at)));
         let mut current = BTreeMap::new();
-        for f in found {
+        for f in diagnosis.findings() {
             let before = previous.get(&f.key);
-            let summary = summary(&f);
+            let summary = summary(f);
             let unchanged = before.filter(|shown| shown.summary == summary);
             let since = unchanged.map_or_else(Instant::now, |shown| shown.since);
             let is_expected = f.severity == Severity::Note
-                || allowed.iter().copied().flatten().any(|a| a.covers(&f, since.elapsed()));
+                || allowed.iter().copied().flatten().any(|a| a.covers(f, since.elapsed()));
             if unchanged.is_none_or(|shown| shown.is_expected != is_expected) {
-                report.add(&f, before.is_none(), is_expected, diagnoser.history.span());
+                report.add(f, before.is_none(), is_expected, diagnoser.history().span());
             }
-            current.insert(f.key, Shown { summary, since, is_expected });
+            current.insert(f.key.clone(), Shown { summary, since, is_expected });
         }
         previous = current;
     }

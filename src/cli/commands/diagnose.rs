@@ -7,10 +7,10 @@ mod files;
 mod findings;
 mod hash_check;
 mod hosts;
-mod interrupted;
 mod json;
 mod known_snapshot;
 mod report;
+mod resumption;
 mod signals;
 mod text;
 mod watch;
@@ -34,7 +34,7 @@ use crate::cli::runtime::run_async;
 use crate::config::{ConfigError, HostFiles, OutputFormat, Settings};
 use crate::dashboard::keymap;
 use crate::dashboard::state::Keymap;
-use crate::diagnose::{Diagnosis, Sources};
+use crate::diagnose::{Diagnosis, Input, Purpose, Sources};
 use crate::etcd::{ConnectionOptions, Dialer};
 use crate::host::{may_have_containers, stored_setups};
 use crate::keys::{KeyReader, estimate_sizes};
@@ -116,21 +116,21 @@ pub async fn observe<'k>(
         collector.read_sources(reach, FIRST_HOST_TIMEOUT).await;
         collector.follow_usage(Duration::ZERO).await;
     }
-    let end = started_at + useful_duration(&collector.view, args.duration);
-    let first_view = Arc::clone(&collector.view);
-    let mut activity = show_verdict(&first_view, &collector.diagnose(Sources::default()), reach);
-    collector.observe(end, |view, diagnosis| activity = show_verdict(view, diagnosis, reach)).await;
-    require_one_cluster(&collector.view)?;
+    let end = started_at + useful_duration(&collector.evidence, args.duration);
+    let first_view = Arc::clone(&collector.evidence);
+    let mut activity = None;
+    collector.follow(end, |diagnosis| activity = Some(show_verdict(diagnosis, reach))).await;
+    require_one_cluster(&collector.evidence)?;
     if args.accept_change {
-        poll.accept_change(Arc::make_mut(&mut collector.view))
+        poll.accept_change(Arc::make_mut(&mut collector.evidence))
             .await
             .wrap_err("the change was not accepted")?;
     }
     collector.read_sources(reach, Duration::MAX).await;
-    notes.extend(endpoint_hint(settings, &collector.view));
+    notes.extend(endpoint_hint(settings, &collector.evidence));
     collector.follow_usage(HOST_TIMEOUT).await;
     collector.wait_for_lease_path().await;
-    let view = &collector.view;
+    let view = &Arc::clone(collector.diagnose(Purpose::Check).evidence());
     let hashes = if args.hashkv { Some(hash_check::run(settings, view, &poll, &dialer).await) } else { None };
     let compared = hashes.as_ref().and_then(|h| h.as_ref().ok());
     if let Some(check) = compared
@@ -150,10 +150,11 @@ pub async fn observe<'k>(
         sizes = Box::pin(estimate_sizes(&member)).await;
     }
     let sources = Sources { hashes: compared, size_estimate: sizes.as_ref(), ..snapshot.sources() };
-    let mut diagnosis = collector.diagnoser.conclude_observation(view, &sources);
-    Box::pin(interrupted::add_finding(&mut diagnosis.findings, settings, &collector, &lister, keys)).await;
+    let interruption = Box::pin(resumption::read_interruption(settings, &collector, &lister, keys)).await;
+    let input =
+        Input { purpose: Purpose::Report, sources, interruption: interruption.as_ref(), ..Input::default() };
     let mut report =
-        DiagnosisReport::new(keys, view, &collector.diagnoser.history, diagnosis, &collector.operations);
+        DiagnosisReport::new(keys, collector.diagnose_with(input)).with_history(collector.history());
     report.name = known_name(settings, view);
     report.origin = describe_origin(settings);
     report.not_read = collector.not_read();
@@ -183,12 +184,13 @@ fn useful_duration(view: &ClusterEvidence, duration: Duration) -> Duration {
 }
 
 /// Puts the verdict so far into the activity line. It would not say which of many clusters it is about.
-fn show_verdict(view: &ClusterEvidence, diagnosis: &Diagnosis, reach: Reach) -> Activity {
+fn show_verdict(diagnosis: &Diagnosis, reach: Reach) -> Activity {
     if reach == Reach::Cluster {
         return Activity::new("observing the clusters");
     }
-    let Diagnosis { verdict, findings, .. } = diagnosis;
-    Activity::urgent(format!("so far {}: {}", verdict.headline, summary(view, verdict, findings, 0)))
+    let verdict = diagnosis.verdict();
+    let summary = summary(diagnosis.evidence(), verdict, diagnosis.findings(), 0);
+    Activity::urgent(format!("so far {}: {summary}", verdict.headline))
 }
 
 /// Returns options that need no usable TLS files if the member of this host is down, and otherwise `error`.

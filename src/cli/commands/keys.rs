@@ -21,7 +21,7 @@ use crate::cli::output::key_groups::GroupRows;
 use crate::cli::output::{TextReport, format_revision, print, print_json_text, section, write_refusal};
 use crate::cli::runtime::run_async;
 use crate::config::{OutputFormat, Settings};
-use crate::diagnose::{Diagnoser, Finding, Sources};
+use crate::diagnose::{Diagnoser, Sources};
 use crate::keys::{KeyLister, KeyReader, KeysError, MemberReader, TempDirectories, count_keys, read_sizes};
 use crate::model::keys::{GroupSizes, KeyLevel, share};
 use crate::model::units::{percent, quantity, thousands};
@@ -178,7 +178,7 @@ async fn print_sizes(
 ) -> Result<()> {
     let prefix = args.prefix.as_bytes();
     let format = output_format(settings);
-    let size = member.db_size.map(|size| format!(" ({size})")).unwrap_or_default();
+    let size = member.db_size.map_or_default(|size| format!(" ({size})"));
     note!("the sizes need a snapshot of {}{size}", member.name);
     let directories = TempDirectories::from_settings(settings);
     let sizes = read_sizes(member, directories, prefix.to_vec(), &watch::Sender::default()).await?;
@@ -254,7 +254,8 @@ async fn print_names(member: &MemberReader, args: &KeysArgs, format: OutputForma
 }
 
 fn findings(evidence: &ClusterEvidence, sources: &Sources<'_>) -> Vec<KeyFindingJson> {
-    let found = Diagnoser::once(evidence, sources).findings.into_iter().filter(Finding::is_about_keys);
+    let diagnosis = Diagnoser::once(evidence, sources);
+    let found = diagnosis.findings().iter().filter(|f| f.is_about_keys()).cloned();
     found
         .map(|f| KeyFindingJson {
             name: f.key.rule.as_str(),

@@ -54,7 +54,7 @@ pub fn write_result(file: &Path, command: &str, cluster: Option<&str>, exit: Exi
 }
 
 pub fn format_result(command: &str, cluster: Option<String>, exit: Exit, before: &str) -> String {
-    let cluster = cluster.map(|label| format!("cluster=\"{label}\",")).unwrap_or_default();
+    let cluster = cluster.map_or_default(|label| format!("cluster=\"{label}\","));
     let labels = format!("{cluster}command=\"{}\"", escape(command));
     let mut metrics = MetricsText { text: String::new(), labels };
     let now = jiff::Timestamp::now().as_second();

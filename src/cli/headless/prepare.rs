@@ -28,7 +28,7 @@ use crate::cli::runtime::{DIRECTORY_TIMEOUT, NEEDED_PATH_TIMEOUT};
 use crate::config::{Origin, OutputFormat, Settings, journal_directory, snapshot_dir};
 use crate::dashboard::keymap;
 use crate::dashboard::state::ActionId;
-use crate::diagnose::Diagnoser;
+use crate::diagnose::{Diagnoser, Sources};
 use crate::etcd::Dialer;
 use crate::model::units::short_duration;
 use crate::model::{ClusterEvidence, ClusterView, MemberView, Sentence, sentence};
@@ -183,7 +183,7 @@ pub(super) async fn take_locks(run: ConfirmedRun) -> Result<(PreparedOperation, 
     // This process holds the lock, so partial files of interrupted snapshots are not in use.
     let removing = spawn_blocking(move || remove_stale_parts(&history));
     let removed = timeout(DIRECTORY_TIMEOUT, removing).await;
-    for part in removed.map(Result::unwrap_or_default).unwrap_or_default() {
+    for part in removed.map_or_default(Result::unwrap_or_default) {
         print_row(Tone::Quiet, "removed", format!("the partial file {part} of an interrupted snapshot"));
     }
     Ok((prepared, poll))
@@ -406,7 +406,7 @@ async fn plan(
     let input = PlanInput {
         view: Arc::clone(evidence),
         probes: poll.plan_probes(),
-        findings: Diagnoser::findings_for_plan(evidence),
+        findings: Diagnoser::once(evidence, &Sources::default()).findings_for_plan(),
         cluster_name: settings.cluster_name(evidence.cluster_id),
         endpoints: settings.given_endpoints(),
         test_key: format!("{}proof", settings.test_key_prefix.value),

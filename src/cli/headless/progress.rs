@@ -310,7 +310,7 @@ fn format_bar(operation: &Operation, step_time: Duration, ascii: bool) -> (Strin
             let estimate = run.steps[index].estimate.filter(|e| e.as_secs() > 0);
             let progress = match operation.progress {
                 Progress::Unknown => {
-                    let of = estimate.map(|e| format!(" of ~{}", age(e))).unwrap_or_default();
+                    let of = estimate.map_or_default(|e| format!(" of ~{}", age(e)));
                     format!("{}{of}", age(step_time))
                 }
                 Progress::Verifying => match activity::newest() {
@@ -321,7 +321,7 @@ fn format_bar(operation: &Operation, step_time: Duration, ascii: bool) -> (Strin
             };
             format!("{}  {progress}", step.title)
         }
-        None => operation.waiting.as_ref().map(|reason| format!("waiting: {reason}")).unwrap_or_default(),
+        None => operation.waiting.as_ref().map_or_default(|reason| format!("waiting: {reason}")),
     };
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     let full = ((run.share() * BAR_WIDTH as f64) as usize).min(BAR_WIDTH);

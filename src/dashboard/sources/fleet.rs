@@ -19,6 +19,7 @@ use crate::dashboard::state::panes::fleet::{Fleet, FleetAccess, PrometheusStatus
 use crate::dashboard::state::{DashboardMode, Effect, Message, Screen, State, update};
 use crate::dashboard::tasks::fleet_poller::FleetPoller;
 use crate::dashboard::tasks::prometheus_fleet::PrometheusFleet;
+use crate::diagnose::Diagnosis;
 use crate::etcd::ConnectionOptions;
 use crate::model::cluster::fleet::ContextRow;
 use crate::model::text::printable;
@@ -90,7 +91,7 @@ fn first_state(contexts: &FleetContexts, display: &DisplayOptions) -> State {
 /// Returns the row of a context that has not been polled yet.
 fn first_row(context: &FleetContext, now: Timestamp) -> ContextRow {
     let summary = match &context.settings {
-        Ok(_) => Ok(crate::diagnose::summary(&ClusterEvidence::empty(now), &[])),
+        Ok(_) => Ok(Diagnosis::before_first_poll(ClusterEvidence::empty(now).into()).summary()),
         Err(error) => Err(printable(&error.to_string()).into_owned()),
     };
     ContextRow { context: printable(&context.name).into_owned(), summary }

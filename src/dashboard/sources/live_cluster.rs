@@ -160,7 +160,7 @@ pub async fn show(
     let reason = event_loop::run(terminal, &mut state, &mut cluster).await;
     cluster.finish(&state, terminal).await;
     // The disk may hang, so the operation is stopped first.
-    known_members::remember(settings, &state.newest().view);
+    known_members::remember(settings, state.newest().evidence());
     reason
 }
 
@@ -301,15 +301,15 @@ impl<'a> ClusterSource<'a> {
         } else if self.role_task.is_none() {
             self.role_task = self.poller.as_ref().map(|poller| poller.handle().start_role_probe());
         }
-        let view = &state.newest().view;
+        let view = state.newest().evidence();
         let is_host_shown = state.screen == Screen::Host && view.members.iter().any(|m| view.is_local(m));
-        if !is_host_shown && !state.newest().findings.iter().any(Finding::needs_usage) {
+        if !is_host_shown && !state.newest().findings().iter().any(Finding::needs_usage) {
             self.usage_task = None;
         } else if self.usage_task.is_none() {
             self.usage_task = self.poller.as_ref().map(|poller| poller.handle().follow_usage());
         }
         let interval = Duration::from_secs(if state.screen == Screen::Load { 1 } else { 5 });
-        if state.screen != Screen::Load && !state.newest().findings.iter().any(Finding::needs_clients) {
+        if state.screen != Screen::Load && !state.newest().findings().iter().any(Finding::needs_clients) {
             self.client_task = None;
         } else if self.client_task.as_ref().is_none_or(|(current, _)| *current != interval) {
             self.client_task =
@@ -329,7 +329,7 @@ impl<'a> ClusterSource<'a> {
         if state.screen != Screen::Internals || !state.mode.is_current_time() {
             self.leases = None;
             self.lease_task = None;
-        } else if self.lease_task.is_none() && state.newest().view.has_ever_responded() {
+        } else if self.lease_task.is_none() && state.newest().evidence().has_ever_responded() {
             let (leases, task) = self.keys.reader.clone().map(follow_leases).unzip();
             self.leases = leases;
             self.lease_task = task;
@@ -386,7 +386,7 @@ impl<'a> ClusterSource<'a> {
     /// them.
     fn check_files(&mut self, state: &State, evidence: &ClusterEvidence) {
         let Some(id) = known_cluster(evidence) else { return };
-        if known_cluster(&state.newest().view) != Some(id) {
+        if known_cluster(state.newest().evidence()) != Some(id) {
             self.operations.read(id);
             self.snapshots.start(SnapshotTask::List);
         } else if self.journal_read_at.elapsed() >= JOURNAL_INTERVAL {
@@ -465,7 +465,7 @@ impl Source for ClusterSource<'_> {
             Effect::ReadJournal => {
                 // This effect follows `r`, and an operation, which may have deleted keys.
                 self.keys.refresh();
-                if let Some(id) = state.newest().view.cluster_id {
+                if let Some(id) = state.newest().evidence().cluster_id {
                     self.operations.read(id);
                 }
             }

@@ -54,7 +54,7 @@ pub async fn show(
     let (start, notices) = (recording.start_time(), recording.notices());
     let notice = notices.first().cloned();
     let mut state = new_state(recording.meta(), start, notices, display.style, display.keymap);
-    state.shown.diagnoser.history.past = past;
+    state.shown.diagnoser.set_past(past);
     let thread = ReplayThread::start(recording.clone(), MAX_MEMORY, state.clone())?;
     state.mode = DashboardMode::Replay(Box::new(Replay {
         length: recording.length(),

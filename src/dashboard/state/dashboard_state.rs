@@ -29,7 +29,7 @@ use super::toast::{ToastKind, ToastQueue};
 use crate::config::ThemeName;
 use crate::diagnose::history::past::PAST_SPAN;
 use crate::diagnose::history::{COARSE_SPAN, FINE_SPAN};
-use crate::diagnose::{Finding, Pane, notices};
+use crate::diagnose::{self, Notice, Pane, Purpose};
 use crate::lab::view::LessonPane;
 use crate::lab::view::diagram::Diagram;
 use crate::model::cluster::event::EventKind;
@@ -121,7 +121,7 @@ pub struct SessionInfo {
     /// Operations write this key to prove that writes work.
     pub proof_key: String,
     /// Notes about settings and files, shown after the findings of every view.
-    pub notices: Vec<Finding>,
+    pub notices: Vec<Notice>,
 }
 
 impl SessionInfo {
@@ -389,8 +389,18 @@ impl State {
     }
 
     pub(crate) fn add_notice(&mut self, line: &str) {
-        self.session.notices.push(notices::settings(line));
-        self.shown.findings.clone_from(&self.session.notices);
+        self.session.notices.push(Notice::Settings(line.into()));
+        self.renew_notices();
+    }
+
+    /// Shows a change of the notices before the next poll.
+    pub(super) fn renew_notices(&mut self) {
+        self.shown.diagnosis = self.shown.diagnoser.observe(&diagnose::Input {
+            purpose: Purpose::Dashboard,
+            interruption: self.shown.interruption.as_ref(),
+            notices: &self.session.notices,
+            ..diagnose::Input::default()
+        });
     }
 
     /// Returns the newest observation, whatever is on screen. Plans use only this one.
@@ -404,8 +414,8 @@ impl State {
     /// Returns the view with the logs of etcd. Earlier times are recorded without them.
     pub(crate) fn view_with_logs(&self) -> &ClusterEvidence {
         match &self.mode {
-            DashboardMode::LookingBack { newest, .. } => &newest.view,
-            _ => &self.shown.view,
+            DashboardMode::LookingBack { newest, .. } => newest.evidence(),
+            _ => self.shown.evidence(),
         }
     }
 

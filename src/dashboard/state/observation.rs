@@ -12,12 +12,11 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::readings::Reading;
-use crate::diagnose::{Diagnoser, Finding, FindingKey};
+use crate::diagnose::{Diagnoser, Diagnosis, Finding, Input, Interruption};
 use crate::lab::view::{CoachView, ScenarioState};
 use crate::model::cluster::defragmentation::Defragmentation;
 use crate::model::cluster::event::EventKind;
 use crate::model::cluster::hashes::HashCheck;
-use crate::model::cluster::verdict::assess_cluster;
 use crate::model::keys::leases::LeaseList;
 use crate::model::keys::revisions::RevisionRange;
 use crate::model::units::{age, time_between};
@@ -37,15 +36,9 @@ const INTERVALS: [u64; 8] = [250, 500, 1_000, 2_000, 5_000, 10_000, 30_000, 60_0
 /// To show another time, the dashboard replaces the whole struct.
 #[derive(Clone, Debug)]
 pub struct Observation {
-    pub view: Arc<ClusterEvidence>,
-    pub verdict: Verdict,
-    /// The worst finding comes first.
-    pub findings: Vec<Finding>,
-    pub findings_since: BTreeMap<FindingKey, Timestamp>,
-    /// The findings that have ended in the last five minutes.
-    pub ended_findings: Vec<Finding>,
+    pub diagnosis: Diagnosis,
     pub diagnoser: Diagnoser,
-    pub readings: Vec<Reading>,
+    pub(super) interruption: Option<Interruption>,
     /// From all sources, in the order of their ends.
     pub defragmentations: Vec<Defragmentation>,
     /// The first member reaches its quota after this time. It is `None` without a reliable forecast.
@@ -58,10 +51,6 @@ pub struct Observation {
     pub events: VecDeque<Event>,
     /// Number of the first events that come from Prometheus.
     pub(super) past_event_count: usize,
-    /// Findings that held when the past from Prometheus ended, each since its time.
-    pub(super) past_findings: Option<(Timestamp, BTreeMap<FindingKey, Timestamp>)>,
-    /// While Prometheus has no samples, this is the last view with some.
-    pub(super) before_gap: Option<Arc<ClusterEvidence>>,
     /// Round trips that ignore small changes, so that their cells are not redrawn every second.
     pub pings: BTreeMap<MemberId, Duration>,
     pub interval: Duration,
@@ -81,13 +70,12 @@ pub struct Observation {
 
 impl Observation {
     pub(super) fn new(evidence: Arc<ClusterEvidence>, interval: Duration) -> Self {
+        let at = evidence.at;
+        let mut diagnoser = Diagnoser::showing(evidence);
         Self {
-            verdict: assess_cluster(&evidence),
-            findings: Vec::new(),
-            findings_since: BTreeMap::new(),
-            ended_findings: Vec::new(),
-            diagnoser: Diagnoser::default(),
-            readings: Vec::new(),
+            diagnosis: diagnoser.observe(&Input::default()),
+            diagnoser,
+            interruption: None,
             defragmentations: Vec::new(),
             time_to_quota: None,
             largest_db: Bytes(0),
@@ -95,8 +83,6 @@ impl Observation {
             hashes: None,
             events: VecDeque::new(),
             past_event_count: 0,
-            past_findings: None,
-            before_gap: None,
             pings: BTreeMap::new(),
             interval,
             operations: OperationsState::default(),
@@ -104,30 +90,42 @@ impl Observation {
             keys: KeyData::default(),
             leases: None,
             coach: None,
-            display_time: evidence.at,
-            data_time: evidence.at,
+            display_time: at,
+            data_time: at,
             clock_ahead: SignedDuration::ZERO,
-            view: evidence,
         }
     }
 
+    pub const fn evidence(&self) -> &Arc<ClusterEvidence> {
+        self.diagnosis.evidence()
+    }
+
+    pub const fn verdict(&self) -> &Verdict {
+        self.diagnosis.verdict()
+    }
+
+    pub fn findings(&self) -> &[Finding] {
+        self.diagnosis.findings()
+    }
+
     pub const fn history(&self) -> &ClusterHistory {
-        &self.diagnoser.history
+        self.diagnoser.history()
     }
 
     pub(crate) fn newest_snapshot(&self) -> Option<&SavedSnapshot> {
-        newest_snapshot(&self.operations.history, self.snapshots.saved(), self.view.cluster_id?)
+        newest_snapshot(&self.operations.history, self.snapshots.saved(), self.evidence().cluster_id?)
     }
 
     /// Returns the reading of a signal on a member. Of several peers or methods, it is the highest now.
     pub(crate) fn reading(&self, m: &MemberView, signal: &str) -> Option<&Reading> {
-        let own = self.readings.iter().filter(|r| r.signal.name == signal && r.is_shown_at(m));
+        let own = self.diagnosis.signals().iter().filter(|r| r.signal.name == signal && r.is_shown_at(m));
         own.max_by(|a, b| a.number().total_cmp(&b.number()))
     }
 
     /// Updates [`Self::largest_db`] with a view that is not shown yet.
     pub(super) fn track_largest_db(&mut self, view: &ClusterView) {
-        let is_other_cluster = view.cluster_id.zip(self.view.cluster_id).is_some_and(|(new, old)| new != old);
+        let is_other_cluster =
+            view.cluster_id.zip(self.evidence().cluster_id).is_some_and(|(new, old)| new != old);
         let largest = view.members.iter().filter_map(MemberView::db_size).max().unwrap_or_default();
         self.largest_db = if is_other_cluster { largest } else { largest.max(self.largest_db) };
     }
@@ -149,16 +147,8 @@ impl Observation {
         self.events.push_back(Event::new(self.data_time, severity, kind, None, line));
     }
 
-    /// Returns the start of a finding, which Prometheus may know to be before `appeared_at`.
-    /// Some findings need a minute to appear after the start of etcdtop.
-    pub(super) fn start_of_finding(&self, key: &FindingKey, appeared_at: Timestamp) -> Timestamp {
-        let past =
-            self.past_findings.as_ref().filter(|(end, _)| time_between(*end, appeared_at).as_secs() <= 90);
-        past.and_then(|(_, findings)| findings.get(key)).map_or(appeared_at, |since| appeared_at.min(*since))
-    }
-
     pub(crate) fn state_label(&self, m: &MemberView) -> &'static str {
-        if self.view.is_gap() { "no data" } else { m.state.label() }
+        if self.evidence().is_gap() { "no data" } else { m.state.label() }
     }
 
     pub(super) fn shorter_interval(&self) -> Option<Duration> {
@@ -212,10 +202,11 @@ impl Observation {
     pub fn revisions(&self) -> Option<RevisionRange> {
         // A compact revision of 0 is known too: nothing was compacted.
         let from_metrics =
-            self.view.members.iter().filter_map(|m| m.metrics.as_ref()?.compact_revision).max();
-        let current_revision = self.view.revision?;
+            self.evidence().members.iter().filter_map(|m| m.metrics.as_ref()?.compact_revision).max();
+        let current_revision = self.evidence().revision?;
         // A scrape can be newer than the last poll.
-        let compact_revision = self.view.compact_revision.or(from_metrics).map(|r| r.min(current_revision));
+        let compact_revision =
+            self.evidence().compact_revision.or(from_metrics).map(|r| r.min(current_revision));
         Some(RevisionRange { compact_revision, current_revision })
     }
 }

@@ -19,9 +19,6 @@ use crate::ops::outcome::OperationOutcome;
 use crate::ops::plan::PlanId;
 use crate::recording::{Cursor, Recording, RecordingEntry};
 
-/// The dashboard compares a new event with the last ones.
-const KEPT_EVENTS: usize = 100;
-
 pub(crate) struct RecordedEvent {
     pub event: Event,
     /// The verdict after the event.
@@ -63,7 +60,7 @@ impl RecordedTimeline {
         while let Some((record, entry)) = cursor.next(recording) {
             timeline.add_entry(&mut state, record.at, entry);
         }
-        for event in state.shown.diagnoser.take_last_losses(state.shown.view.at) {
+        for event in state.shown.diagnoser.take_last_losses() {
             timeline.add_event(&state.shown, event);
         }
         // The times before and after a change of the clock cannot be compared.
@@ -77,8 +74,7 @@ impl RecordedTimeline {
 
     fn add_entry(&mut self, state: &mut State, at: Timestamp, entry: RecordingEntry) {
         let shown = &mut state.shown;
-        shown.events.drain(..shown.events.len().saturating_sub(KEPT_EVENTS));
-        let known = shown.events.len();
+        shown.events.clear();
         let clock_ahead = shown.clock_ahead;
         let running = shown.operations.running().map(|operation| operation.plan.id.clone());
         update(state, Message::Replay(ReplayEvent::Entry(at, Box::new(entry.clone()))));
@@ -101,14 +97,14 @@ impl RecordedTimeline {
         }
         // Entries before the first view only restore the initial state, so they give no events.
         if self.time.is_some() {
-            for event in shown.events.iter().skip(known) {
+            for event in &shown.events {
                 self.add_event(shown, event.clone());
             }
         }
     }
 
     fn add_event(&mut self, shown: &Observation, event: Event) {
-        self.events.push(RecordedEvent { event, verdict: shown.verdict.kind });
+        self.events.push(RecordedEvent { event, verdict: shown.verdict().kind });
     }
 
     fn add_operation(&mut self, shown: &Observation, plan: &PlanId, at: Timestamp, title: &Sentence) {
@@ -144,7 +140,7 @@ impl RecordedTimeline {
     }
 
     fn add_view(&mut self, shown: &Observation, clock_change: SignedDuration) {
-        let view = &shown.view;
+        let view = shown.evidence();
         self.cluster_id = view.cluster_id.or(self.cluster_id);
         self.names.extend(view.members.iter().filter_map(|m| Some((m.id?, m.full_label()))));
         let time = self.time.get_or_insert(Episode { from: view.at, to: view.at });
@@ -154,12 +150,12 @@ impl RecordedTimeline {
             row.time.from = shift_time(row.time.from, clock_change);
             row.time.to = shift_time(row.time.to, clock_change);
         }
-        let problems = shown.ended_findings.iter().chain(&shown.findings).flat_map(Finding::parts);
+        let problems = shown.diagnosis.just_ended().iter().chain(shown.findings()).flat_map(Finding::parts);
         for finding in problems.filter(|f| f.is_problem()) {
             self.add_finding(finding, view.at);
         }
         for row in self.findings.iter_mut().filter(|row| row.is_open) {
-            row.is_open = shown.findings.iter().flat_map(Finding::parts).any(|f| f.key == row.finding.key);
+            row.is_open = shown.findings().iter().flat_map(Finding::parts).any(|f| f.key == row.finding.key);
         }
     }
 
@@ -193,8 +189,8 @@ impl RecordedTimeline {
     }
 }
 
-const fn operation_event(time: TimeSpan, severity: Severity, line: Sentence) -> Event {
-    Event { at: time.latest, time, severity, kind: EventKind::Operation, member: None, line }
+fn operation_event(time: TimeSpan, severity: Severity, line: Sentence) -> Event {
+    Event::new(time.latest, severity, EventKind::Operation, None, line).within(time)
 }
 
 #[cfg(test)]

@@ -86,7 +86,7 @@ impl ReplaySeeker {
 
     fn add_checkpoint(&mut self) {
         self.checkpoints.push((self.cursor.at(), self.state.clone()));
-        self.memory += self.cursor.memory() + self.state.shown.view.members.len() * MEMBER_HISTORY;
+        self.memory += self.cursor.memory() + self.state.shown.evidence().members.len() * MEMBER_HISTORY;
         if self.memory > self.max_memory {
             self.memory /= 2;
             self.checkpoints = self.checkpoints.drain(..).step_by(2).collect();

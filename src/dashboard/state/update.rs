@@ -31,7 +31,6 @@ use crate::diagnose::FindingKey;
 use crate::model::Severity;
 use crate::model::cluster::event::EventKind;
 use crate::recording::RecordingEntry;
-use view::interrupted;
 
 pub(crate) use self::input::MIN_SIZE;
 
@@ -52,7 +51,7 @@ pub fn update(state: &mut State, msg: Message) -> Vec<Effect> {
     }
     delete::before_message(state, &msg);
     let keeps_data = matches!(msg, Message::Key(_) | Message::Wheel(_) | Message::Tick(_));
-    let time_before = state.shown.view.at;
+    let time_before = state.shown.evidence().at;
     let is_from_user = state.toasts.is_replying || matches!(msg, Message::Wheel(_));
     let member_before = if is_from_user { list::selected_member(state) } else { None };
     let place_before = place(state);
@@ -89,7 +88,7 @@ pub fn update(state: &mut State, msg: Message) -> Vec<Effect> {
     if !keeps_data || state.keys.table.parent != Some(state.keys.location()) {
         state.update_key_table();
     }
-    if !keeps_data || state.shown.view.at != time_before {
+    if !keeps_data || state.shown.evidence().at != time_before {
         navigation::update_rows(state);
     }
     state.toasts.is_replying = false;
@@ -156,7 +155,7 @@ fn on_entry(state: &mut State, entry: RecordingEntry) {
             }
         }
         RecordingEntry::Refused(reason) => operation::on_refusal(state, reason),
-        RecordingEntry::Journal(history) => interrupted::on_history(state, *history),
+        RecordingEntry::Journal(history) => view::on_journal(state, *history),
         RecordingEntry::Listed(listing, free_space) => {
             state.shown.snapshots.listing = Some(listing);
             state.shown.snapshots.free_space = Some(free_space);

@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::fleet_snapshots::{ContextSnapshots, FleetSnapshots};
 use crate::config::{FleetContext, Settings, snapshot_dir};
-use crate::diagnose::{self, Diagnoser};
+use crate::diagnose::{Diagnoser, Input, Purpose};
 use crate::etcd::ConnectionOptions;
 use crate::model::cluster::fleet::{ClusterSummary, ContextRow};
 use crate::model::text::printable;
@@ -198,12 +198,12 @@ fn known_snapshot(
 
 fn summarize(
     diagnoser: &mut Diagnoser,
-    evidence: &ClusterEvidence,
+    evidence: &Arc<ClusterEvidence>,
     snapshot: &KnownSnapshot,
 ) -> ClusterSummary {
-    let found = diagnoser.follow(evidence, &snapshot.sources()).findings;
-    let rate = diagnoser.history.write_rate();
-    ClusterSummary { rate, snapshot_age: snapshot.age(), ..diagnose::summary(evidence, &found) }
+    let input = Input { sources: snapshot.sources(), ..Input::new(Arc::clone(evidence), Purpose::Follow) };
+    let summary = diagnoser.observe(&input).summary();
+    ClusterSummary { rate: diagnoser.history().write_rate(), snapshot_age: snapshot.age(), ..summary }
 }
 
 #[cfg(test)]
@@ -225,7 +225,8 @@ mod tests {
         }
         for seconds in [0, 19, 21, 59, 70] {
             view.at = test_time() + Duration::from_secs(seconds);
-            let verdict = summarize(&mut diagnoser, &view, &KnownSnapshot::default()).verdict;
+            let verdict =
+                summarize(&mut diagnoser, &Arc::new(view.clone()), &KnownSnapshot::default()).verdict;
             assert_eq!(verdict.kind, VerdictKind::Warning, "{seconds} s after the scrape: {verdict:?}");
         }
     }
@@ -244,7 +245,7 @@ mod tests {
                 status.db_size = Some(Bytes(size << 20));
                 status.db_size_in_use = Some(Bytes(in_use << 20));
             }
-            summarize(&mut diagnoser, &view, &KnownSnapshot::default()).verdict.kind
+            summarize(&mut diagnoser, &Arc::new(view.clone()), &KnownSnapshot::default()).verdict.kind
         };
         for seconds in (0..3_600).step_by(7) {
             assert_eq!(verdict(seconds, 1_000, 470 + seconds % 300 / 5), VerdictKind::Warning, "{seconds} s");
@@ -268,7 +269,7 @@ mod tests {
                 if seconds == 0 { (1_500, VerdictKind::Warning) } else { (1, VerdictKind::Healthy) };
             view.members[1].latency = Some(Duration::from_millis(millis));
             assert_eq!(
-                summarize(&mut diagnoser, &view, &KnownSnapshot::default()).verdict.kind,
+                summarize(&mut diagnoser, &Arc::new(view.clone()), &KnownSnapshot::default()).verdict.kind,
                 expected,
                 "{seconds} s"
             );

@@ -60,8 +60,8 @@ impl KeyTasks {
 
     /// Starts and stops tasks, so that they match the screen.
     pub(crate) fn follow(&mut self, state: &State) {
-        let is_wanted =
-            matches!(state.screen, Screen::Keys | Screen::Load) && state.newest().view.has_ever_responded();
+        let is_wanted = matches!(state.screen, Screen::Keys | Screen::Load)
+            && state.newest().evidence().has_ever_responded();
         if !is_wanted {
             self.location = None;
             self.watch = None;

@@ -1,5 +1,6 @@
 //! Reads the time before the start of a live dashboard from Prometheus.
 
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,17 +12,14 @@ use tokio::time::{sleep, timeout};
 
 use super::runtime::start_prometheus_thread;
 use crate::config::PrometheusSettings;
-use crate::dashboard::state::dashboard_state::DisplayStyle;
-use crate::dashboard::state::message::{PastObservation, PrometheusEvent, ReplayEvent};
-use crate::dashboard::state::update::replay::new_state;
-use crate::dashboard::state::{Keymap, Message, update};
+use crate::dashboard::state::message::{PastObservation, PrometheusEvent};
 use crate::diagnose::history::past::PAST_SPAN;
+use crate::diagnose::{Diagnoser, Input, Purpose};
 use crate::model::units::{age, time_between};
 use crate::model::{ClusterEvidence, ClusterView, MemberState};
 use crate::prometheus::{
     PAST_SPANS, PastReader, PastRecording, PrometheusClient, PrometheusError, ScrapedCluster, find_cluster,
 };
-use crate::recording::{RecordingEntry, RecordingMeta};
 
 /// The search waits this long for the ids and the start times of the members.
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -152,19 +150,14 @@ async fn read(
     Ok(())
 }
 
-/// Shows the views to a dashboard without a screen, so that events and findings come from the same code as
-/// the live ones.
 fn observe(reader: &PastReader<'_>, end: Timestamp) -> Result<PastObservation, PrometheusError> {
-    let mut state = None;
-    let (history, notices) = reader.views(|view| {
-        let state = state.get_or_insert_with(|| {
-            let meta = RecordingMeta::default();
-            new_state(&meta, view.at, Vec::new(), DisplayStyle::default(), Keymap::default())
-        });
-        let entry = Box::new(RecordingEntry::View(Arc::new(view.clone())));
-        update(state, Message::Replay(ReplayEvent::Entry(view.at, entry)));
+    let mut diagnoser = Diagnoser::default();
+    let mut events = Vec::new();
+    let mut findings_since = BTreeMap::new();
+    let (history, notices) = reader.views(|evidence| {
+        let diagnosis = diagnoser.observe(&Input::new(Arc::new(evidence.clone()), Purpose::Dashboard));
+        events.extend_from_slice(diagnosis.events());
+        findings_since.clone_from(diagnosis.starts());
     })?;
-    let (events, findings_since) =
-        state.map(|state| (state.shown.events.into(), state.shown.findings_since)).unwrap_or_default();
     Ok(PastObservation { history: Arc::new(history), end, events, findings_since, summary: None, notices })
 }

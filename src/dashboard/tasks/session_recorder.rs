@@ -14,7 +14,7 @@ use crate::dashboard::state::message::RecordingEvent;
 use crate::dashboard::state::observation::keys::KeysEvent;
 use crate::dashboard::state::update::replay;
 use crate::dashboard::state::{Effect, Message, State};
-use crate::diagnose::RuleId;
+use crate::diagnose::Notice;
 use crate::keys::REPORT_SPAN;
 use crate::model::keys::KeyReport;
 use crate::model::text::shell_quoted;
@@ -57,7 +57,7 @@ fn is_known_listing(state: &State, entry: &RecordingEntry) -> bool {
 fn new_path(state: &State) -> Result<PathBuf> {
     let directory = state_directory()
         .ok_or_eyre("no directory for recordings: set XDG_STATE_HOME or HOME, or use --record FILE")?;
-    let cluster = state.session.cluster_name(state.newest().view.cluster_id);
+    let cluster = state.session.cluster_name(state.newest().evidence().cluster_id);
     Ok(directory.join("recordings").join(file_name(&cluster, state.newest().data_time, &state.display.zone)))
 }
 
@@ -145,14 +145,14 @@ impl SessionRecorder {
 
     fn note_verdict(&mut self, state: &State) {
         let newest = state.newest();
-        self.has_had_response |= newest.view.has_ever_responded();
-        let is_critical = newest.verdict.kind.severity() == Severity::Critical && !state.session.lab;
-        self.has_worked |= !is_critical && newest.verdict.kind != VerdictKind::Connecting;
+        self.has_had_response |= newest.evidence().has_ever_responded();
+        let is_critical = newest.verdict().kind.severity() == Severity::Critical && !state.session.lab;
+        self.has_worked |= !is_critical && newest.verdict().kind != VerdictKind::Connecting;
         self.coverage.has_start |= is_critical && self.has_worked;
         self.coverage.has_end = !is_critical;
         // The hours of a long outage must not displace its start.
         if is_critical != std::mem::replace(&mut self.was_critical, is_critical) {
-            self.recent.mark_incident(newest.recorded_time(newest.view.at));
+            self.recent.mark_incident(newest.recorded_time(newest.evidence().at));
         }
     }
 
@@ -204,7 +204,7 @@ impl SessionRecorder {
                 if let Some(recorder) = self.recorder.take() {
                     spawn_blocking(move || drop(recorder));
                 }
-                RecordingEvent::Failed(path, reason.map(|error| error.to_string()).unwrap_or_default())
+                RecordingEvent::Failed(path, reason.map_or_default(|error| error.to_string()))
             }
             started = join(&mut self.starting) => match started {
                 Ok(Ok(mut recorder)) => {
@@ -222,7 +222,7 @@ impl SessionRecorder {
                 Err(_) => RecordingEvent::Refused("internal error".into()),
             },
             ended = async { Some((&mut self.ending.as_mut()?.1).await) }, if self.ending.is_some() => {
-                let path = self.ending.take().map(|(path, _)| path).unwrap_or_default();
+                let path = self.ending.take().map_or_default(|(path, _)| path);
                 match ended {
                     Some(Ok(Ok(written))) => RecordingEvent::Ended(path, written.views, Bytes(written.bytes)),
                     Some(Ok(Err(reason))) => RecordingEvent::Failed(path, reason.to_string()),
@@ -283,8 +283,6 @@ impl SessionRecorder {
 }
 
 fn meta(state: &State) -> RecordingMeta {
-    // A recording has nothing from Prometheus.
-    let notices = state.session.notices.iter().filter(|n| n.key.rule != RuleId::Prometheus);
     RecordingMeta {
         etcdtop: env!("CARGO_PKG_VERSION").into(),
         name: state.session.name.clone(),
@@ -293,7 +291,7 @@ fn meta(state: &State) -> RecordingMeta {
         read_only: state.session.read_only.clone(),
         lab: state.session.lab,
         interval_ms: u64::try_from(state.newest().interval.as_millis()).unwrap_or(u64::MAX),
-        notices: notices.map(|notice| notice.line().to_string()).collect(),
+        notices: state.session.notices.iter().filter_map(Notice::recorded_line).map(String::from).collect(),
         snapshots: state.session.snapshot_path.clone(),
         proof_key: state.session.proof_key.clone(),
         ..RecordingMeta::default()

@@ -26,7 +26,6 @@ use crate::dashboard::state::queries::header_finding::{explained_finding, interr
 use crate::dashboard::state::screen::{SCREENS, Screen};
 use crate::dashboard::state::{ActionId, DashboardMode, State, action_of};
 use crate::diagnose::Finding;
-use crate::model::cluster::verdict::assess_cluster;
 use crate::model::{MemberState, VerdictKind};
 
 /// The count includes the key for help. More keys would hide the important ones.
@@ -70,7 +69,7 @@ fn filter_line(state: &State, toast: Option<StyledLine>, columns: u16) -> Styled
 /// Returns the keys that help now, the most important first.
 fn helpful_actions(state: &State) -> Vec<&'static Action> {
     let finding = explained_finding(state);
-    let is_incident = state.shown.verdict.kind.is_incident();
+    let is_incident = state.shown.verdict().kind.is_incident();
     let mut ids = vec![ActionId::Help, ActionId::Stop];
     // The Overview shows only a part of the log of an operation.
     if state.screen == Screen::Overview && state.shown.operations.running().is_some() {
@@ -119,7 +118,7 @@ fn actions_of_screen(state: &State, finding: Option<&Finding>) -> Vec<&'static A
 
 fn screen_keys(state: &State) -> &'static [ActionId] {
     use ActionId::{Compact, Open, RollingDefrag, Show, ShowEvidence, Snapshot};
-    match state.shown.verdict.kind {
+    match state.shown.verdict().kind {
         VerdictKind::ReadOnly if state.screen == Screen::Overview => {
             &[Show(Screen::Keys), Compact, RollingDefrag, Snapshot]
         }
@@ -131,13 +130,13 @@ fn screen_keys(state: &State) -> &'static [ActionId] {
 /// Returns false for a change that is useless or risky until the incident is over.
 /// Its key still opens a plan, which says why.
 fn can_help(state: &State, action: &Action) -> bool {
-    let view = &state.shown.view;
+    let view = state.shown.evidence();
     if action.group != Group::Change {
         return true;
     }
     // A snapshot needs no quorum.
     if action.id == ActionId::Snapshot {
-        return state.shown.verdict.kind != VerdictKind::Unreachable && !view.has_peer_quorum();
+        return state.shown.verdict().kind != VerdictKind::Unreachable && !view.has_peer_quorum();
     }
     if view.outage().is_some() {
         return false;
@@ -147,7 +146,7 @@ fn can_help(state: &State, action: &Action) -> bool {
             false
         }
         ActionId::Compact | ActionId::Defragment | ActionId::RollingDefrag => {
-            !matches!(assess_cluster(view).kind, VerdictKind::Degraded | VerdictKind::Corrupt)
+            !state.shown.diagnosis.is_degraded_or_corrupt()
         }
         ActionId::MoveLeader => state.new_leader().is_none_or(|m| m.state.is_healthy()),
         _ => true,

@@ -384,10 +384,10 @@ fn member_states_are_readable_at_80x24() {
     for (name, views) in FIXTURES {
         let mut s = state(&views());
         let shown = text(&mut s, 80, 24);
-        for m in &s.shown.view.members {
+        for m in &s.shown.evidence().members {
             let label = m.label();
             let start: String = label.chars().take(5).collect();
-            let word = match worst_problem_of(&s.shown.findings, m).map(|finding| finding.kind) {
+            let word = match worst_problem_of(s.shown.findings(), m).map(|finding| finding.kind) {
                 Some(FindingKind::Fragmentation) if m.state.is_healthy() => "fragmented",
                 Some(FindingKind::Alarm(alarm)) if m.state.is_healthy() => alarm.as_str(),
                 None if *name == "no_space" => "over quota",
@@ -396,7 +396,7 @@ fn member_states_are_readable_at_80x24() {
             let is_row = |line: &str| line.contains(&start) && line.contains(&format!(" {word}"));
             assert!(shown.lines().any(is_row), "{name}: {label} {word}\n{shown}");
         }
-        assert!(shown.contains(&s.shown.verdict.headline), "{name}:\n{shown}");
+        assert!(shown.contains(&s.shown.verdict().headline), "{name}:\n{shown}");
     }
 }
 

@@ -110,7 +110,7 @@ pub fn read_repair_evidence(
         read_at: jiff::Timestamp::now(),
         own,
         is_member_list_unknown: members.is_empty() && remembered.is_none(),
-        containers: files.setup.map(|setup| setup.containers.clone()).unwrap_or_default(),
+        containers: files.setup.map_or_default(|setup| setup.containers.clone()),
         has_cluster_changed: memory.changed_at.is_some(),
         missing_disk,
         restored_wal: restored_wal.clone(),
@@ -385,7 +385,7 @@ fn newest_writes(evidence: &RepairEvidence, own_db: Option<&Snapshot>) -> Vec<Wr
     if let Some(file) = open_newer_copy(evidence, own_revision) {
         return sample_writes(&file);
     }
-    own_db.map(sample_writes).unwrap_or_default()
+    own_db.map_or_default(sample_writes)
 }
 
 fn open_newer_copy(evidence: &RepairEvidence, own_revision: Option<Revision>) -> Option<Snapshot> {

@@ -66,7 +66,7 @@ pub(super) fn other_member_directories(
 
 /// Returns the directories with `member/wal` beside `data` and one level below it, the highest revision first.
 pub(super) fn nearby_data(data: &DataDir) -> Vec<NearbyData> {
-    let mut directories = data.path.parent().map(subdirectories).unwrap_or_default();
+    let mut directories = data.path.parent().map_or_default(subdirectories);
     directories.extend(subdirectories(&data.path));
     let mut found = Vec::new();
     for mut path in directories {
@@ -137,7 +137,7 @@ pub fn has_unique_writes(old: &Path, new: &Path) -> bool {
 /// Returns `root`, and neighbours such as `/var/lib/etcd.old`.
 fn with_similar_names(root: &Path) -> Vec<PathBuf> {
     let name = file_name(root);
-    let mut found = root.parent().map(subdirectories).unwrap_or_default();
+    let mut found = root.parent().map_or_default(subdirectories);
     found.retain(|path| path != root && file_name(path).contains(&*name));
     found.insert(0, root.into());
     found

@@ -42,7 +42,7 @@ impl<'a> MemberDefinition<'a> {
                 Ok(settings) => settings.is_empty() || settings == setup.settings,
                 Err(_) => true,
             });
-        let cgroups = process.map(|process| process.read("cgroup")).unwrap_or_default();
+        let cgroups = process.map_or_default(|process| process.read("cgroup"));
         let unit = find_unit(host)
             .filter(|unit| has_unit || unit.has_cgroup(&cgroups) || unit.container_settings().is_some());
         Self { host, setup, process, unit }
@@ -141,7 +141,7 @@ impl<'a> MemberDefinition<'a> {
         if self.setup.pod.is_none() {
             return Vec::new();
         }
-        let data_dir = self.setup.path("data-dir").map(|path| resolve(&path)).unwrap_or_default();
+        let data_dir = self.setup.path("data-dir").map_or_default(|path| resolve(&path));
         let mut files = Vec::new();
         for copy in StaticPods::on_host(self.host).copies(&[ETCD], &data_dir).sorted() {
             let path = Path::new(MANIFEST_DIRECTORY).join(&*file_name(&copy));

@@ -237,7 +237,7 @@ impl Inspection<'_> {
         etcd.storage.created_at = created.ok().and_then(|at| at.try_into().ok());
         etcd.storage.db_size = db.metadata().ok().map(|stat| Bytes(stat.len()));
         etcd.storage.disk_free = free_space(&data.path).into_iter().chain(free_space(wal)).min();
-        let needed = self.row.space_to_defragment().map(DefragmentationSpace::total).unwrap_or_default();
+        let needed = self.row.space_to_defragment().map_or_default(DefragmentationSpace::total);
         etcd.storage.full_disks = reader.full_disks.read(self.host, data, wal, needed);
         if let Some(log) = &mut etcd.log {
             explain_unrepaired_wal(log, etcd.storage.disk_free);

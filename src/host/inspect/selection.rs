@@ -168,7 +168,7 @@ impl MemberSearch<'_> {
         }
         let Some(port) = endpoint.tcp_port() else { return true };
         let processes = etcd_processes(&self.host.with_unit(setup.unit.clone()));
-        let own = process_of(self.host, setup, processes).map(|p| p.sockets()).unwrap_or_default();
+        let own = process_of(self.host, setup, processes).map_or_default(|p| p.sockets());
         listening_sockets(self.host).iter().any(|s| s.local.port() == port && !own.contains(&s.inode))
     }
 

@@ -37,7 +37,7 @@ fn member_settings(settings: &EtcdSettings, process: Option<&Path>) -> MemberSet
             .collect(),
         ignored: settings.ignored().collect(),
         lone_cluster_id: peer_urls.map(|urls| restored_cluster_id(&[(String::new(), urls)], token)),
-        addresses: process.map(own_addresses).unwrap_or_default(),
+        addresses: process.map_or_default(own_addresses),
     }
 }
 

@@ -86,7 +86,7 @@ pub(crate) fn read_setup_log(host: &HostFiles, setup: &EtcdSetup) -> Result<Opti
 
 /// Returns the files of the newest pod whose directory starts with `prefix`.
 pub(super) fn files_of_pod(host: &HostFiles, prefix: &str) -> Vec<(u64, PathBuf)> {
-    newest_pod(host, prefix).map(|pod| pod_log_files(&pod.join("etcd"))).unwrap_or_default()
+    newest_pod(host, prefix).map_or_default(|pod| pod_log_files(&pod.join("etcd")))
 }
 
 /// Returns a directory with the name `NAMESPACE_POD_UID`.

@@ -114,7 +114,7 @@ impl PeerSockets {
         };
         let address = match outgoing.first().map(|socket| &socket.remote).or(peer.addresses.first()) {
             Some(address) => address.to_string(),
-            None => peer.urls.first().map(Endpoint::host_and_port).unwrap_or_default(),
+            None => peer.urls.first().map_or_default(Endpoint::host_and_port),
         };
         let traffic = sum_traffic(&open);
         PeerLink { name: peer.name.clone(), urls: peer.urls.clone(), address, state, has_incoming, traffic }

@@ -68,7 +68,7 @@ impl ValueReader {
         let cgroups = self.process.read("cgroup");
         let cpu_limits = cpu_limits(&cgroups, Path::new(CGROUP_ROOT));
         let disk = self.disk(sample);
-        let disks = disk.as_ref().map(|disk| disk.disks.as_slice()).unwrap_or_default();
+        let disks = disk.as_ref().map_or_default(|disk| disk.disks.as_slice());
         MemberHost {
             pid: self.process.pid,
             state: self.process.state(),

@@ -346,7 +346,7 @@ impl ConsumerReader {
             consumers.entry(name.clone()).or_insert_with(|| self.idle_consumer(name.clone()));
         }
         for consumer in consumers.values_mut() {
-            let items = items_by_consumer.get(&consumer.name).map(Vec::as_slice).unwrap_or_default();
+            let items = items_by_consumer.get(&consumer.name).map_or_default(Vec::as_slice);
             self.set_rates(consumer, items);
         }
     }

@@ -25,7 +25,7 @@ pub(crate) fn unit_name(host: &HostFiles) -> Option<String> {
 
 /// Returns the path of etcd's unit, and then those of its drop-in files in the order in which they apply.
 pub(crate) fn unit_files(host: &HostFiles) -> Vec<PathBuf> {
-    find_unit(host).map(|unit| unit.files).unwrap_or_default()
+    find_unit(host).map_or_default(|unit| unit.files)
 }
 
 /// Returns the `User=` of etcd's unit: a name or an id.
@@ -34,5 +34,5 @@ pub(crate) fn unit_user(host: &HostFiles) -> Option<String> {
 }
 
 pub(crate) fn unit_values(host: &HostFiles, key: &str) -> Vec<String> {
-    find_unit(host).map(|unit| unit.values(key)).unwrap_or_default()
+    find_unit(host).map_or_default(|unit| unit.values(key))
 }

@@ -142,7 +142,7 @@ impl<C: ClusterApi> Engine<'_, C> {
                 continue;
             };
             let left_behind =
-                dispatch::leftovers(&action).map(|text| format!("; {text}")).unwrap_or_default();
+                dispatch::leftovers(&action).map_or_default(|text| format!("; {text}"));
             return StepOutcome::Unknown(format!("{}; {cause}{left_behind}", pending.error).into());
         }
     }

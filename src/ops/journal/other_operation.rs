@@ -143,7 +143,7 @@ impl OtherOperation {
 
     /// Returns the text for the check that blocks a plan.
     pub(in crate::ops) fn describe_with_advice(&self, flags: &ConnectionFlags) -> Refusal {
-        let since = self.since.map(|at| at.strftime(", since %H:%M:%S UTC").to_string()).unwrap_or_default();
+        let since = self.since.map_or_default(|at| at.strftime(", since %H:%M:%S UTC").to_string());
         let next = if self.has_lock { advise_on_held_lock(flags) } else { wait() };
         Refusal::new(sentence!("{} by {}{since}", &self.title, &self.by), next)
     }

@@ -243,7 +243,7 @@ pub(in crate::ops) fn has_caught_up(evidence: &ClusterEvidence, m: &MemberView) 
 
 pub(in crate::ops) fn is_healthy(evidence: &ClusterEvidence, m: &MemberView) -> Condition {
     // A detail can change with each poll, such as the time since the last response.
-    let detail = m.detail.as_ref().map(|d| sentence!(": {}", Part::Value(d.to_string()))).unwrap_or_default();
+    let detail = m.detail.as_ref().map_or_default(|d| sentence!(": {}", Part::Value(d.to_string())));
     match m.state {
         MemberState::Ok | MemberState::Slow => Met,
         MemberState::Unstarted => failed(

@@ -80,47 +80,45 @@ struct Cell {
     other: Response,
 }
 
-impl Hazard {
-    #[rustfmt::skip]
-    const fn cell(self, column: Column) -> Cell {
-        use Response::{Block, Ignore, Quorum, Warn};
-        const II: Cell = Cell { own: Ignore, other: Ignore };
-        const WI: Cell = Cell { own: Warn, other: Ignore };
-        const IW: Cell = Cell { own: Ignore, other: Warn };
-        const WW: Cell = Cell { own: Warn, other: Warn };
-        const IQ: Cell = Cell { own: Ignore, other: Quorum };
-        const BI: Cell = Cell { own: Block, other: Ignore };
-        const BW: Cell = Cell { own: Block, other: Warn };
-        const BB: Cell = Cell { own: Block, other: Block };
-        let row: [Cell; <Column as strum::EnumCount>::COUNT] = match self {
-            //                      compact defrag leader disarm snapshot hash delete add promote update remove perf
-            Self::DifferentData => [WW,     WW,    BI,    WW,    WI,      II,  WW,    BW, BW,     II,    IW,    BB],
-            Self::UnknownDifference
-                                => [II,     II,    WW,    II,    WW,      II,  WW,    BB, BB,     II,    WW,    BB],
-            Self::Corrupt       => [BB,     BB,    II,    II,    II,      II,  BB,    WW, WW,     WW,    WW,    BB],
-            Self::NoSpace       => [II,     II,    II,    II,    II,      II,  II,    WW, II,     II,    II,    BB],
-            Self::LostData      => [WW,     WW,    WW,    WW,    WW,      WW,  WW,    WW, WW,     WW,    WW,    BB],
-            Self::Split         => [WW,     II,    II,    II,    WI,      II,  WW,    WW, WW,     WW,    IW,    BB],
-            Self::UnsafeSetting => [II,     II,    II,    II,    II,      II,  II,    WW, WW,     II,    II,    II],
-            Self::ClosedPeerUrl => [II,     II,    II,    II,    II,      II,  II,    WW, WW,     IQ,    IQ,    II],
-            Self::PeerCut       => [II,     II,    WI,    II,    II,      II,  II,    WW, WW,     WW,    WW,    WW],
-            Self::Certificate   => [II,     II,    II,    II,    II,      II,  II,    WW, II,     WW,    II,    II],
-            Self::FullDisk      => [II,     II,    WI,    II,    II,      II,  WW,    II, WI,     II,    IW,    BB],
-            Self::SlowDisk      => [II,     WI,    WI,    II,    II,      WI,  II,    II, WI,     II,    II,    II],
-        };
-        row[column as usize]
-    }
+#[rustfmt::skip]
+const fn cell(hazard: Hazard, column: Column) -> Cell {
+    use Response::{Block, Ignore, Quorum, Warn};
+    const II: Cell = Cell { own: Ignore, other: Ignore };
+    const WI: Cell = Cell { own: Warn, other: Ignore };
+    const IW: Cell = Cell { own: Ignore, other: Warn };
+    const WW: Cell = Cell { own: Warn, other: Warn };
+    const IQ: Cell = Cell { own: Ignore, other: Quorum };
+    const BI: Cell = Cell { own: Block, other: Ignore };
+    const BW: Cell = Cell { own: Block, other: Warn };
+    const BB: Cell = Cell { own: Block, other: Block };
+    let row: [Cell; <Column as strum::EnumCount>::COUNT] = match hazard {
+        //                        compact defrag leader disarm snapshot hash delete add promote update remove perf
+        Hazard::DifferentData => [WW,     WW,    BI,    WW,    WI,      II,  WW,    BW, BW,     II,    IW,    BB],
+        Hazard::UnknownDifference
+                              => [II,     II,    WW,    II,    WW,      II,  WW,    BB, BB,     II,    WW,    BB],
+        Hazard::Corrupt       => [BB,     BB,    II,    II,    II,      II,  BB,    WW, WW,     WW,    WW,    BB],
+        Hazard::NoSpace       => [II,     II,    II,    II,    II,      II,  II,    WW, II,     II,    II,    BB],
+        Hazard::LostData      => [WW,     WW,    WW,    WW,    WW,      WW,  WW,    WW, WW,     WW,    WW,    BB],
+        Hazard::Split         => [WW,     II,    II,    II,    WI,      II,  WW,    WW, WW,     WW,    IW,    BB],
+        Hazard::UnsafeSetting => [II,     II,    II,    II,    II,      II,  II,    WW, WW,     II,    II,    II],
+        Hazard::ClosedPeerUrl => [II,     II,    II,    II,    II,      II,  II,    WW, WW,     IQ,    IQ,    II],
+        Hazard::PeerCut       => [II,     II,    WI,    II,    II,      II,  II,    WW, WW,     WW,    WW,    WW],
+        Hazard::Certificate   => [II,     II,    II,    II,    II,      II,  II,    WW, II,     WW,    II,    II],
+        Hazard::FullDisk      => [II,     II,    WI,    II,    II,      II,  WW,    II, WI,     II,    IW,    BB],
+        Hazard::SlowDisk      => [II,     WI,    WI,    II,    II,      WI,  II,    II, WI,     II,    II,    II],
+    };
+    row[column as usize]
+}
 
-    /// Returns the hazard that a finding means.
-    /// The other hazards come from the view, so that the engine can check them too.
-    fn of(f: &Finding) -> Option<Self> {
-        let (hazard, min_severity) = match f.cause {
-            Some(Cause::SlowDisk) if f.has_own_times() => (Self::SlowDisk, Severity::Warning),
-            Some(Cause::PeerUnreachable) if f.has_own_times() => (Self::PeerCut, Severity::Warning),
-            _ => f.rule().hazard?,
-        };
-        if f.severity >= min_severity { Some(hazard) } else { None }
-    }
+/// Returns the hazard that a finding means.
+/// The other hazards come from the view, so that the engine can check them too.
+fn hazard_of(f: &Finding) -> Option<Hazard> {
+    let (hazard, min_severity) = match f.cause {
+        Some(Cause::SlowDisk) if f.has_own_times() => (Hazard::SlowDisk, Severity::Warning),
+        Some(Cause::PeerUnreachable) if f.has_own_times() => (Hazard::PeerCut, Severity::Warning),
+        _ => f.rule().hazard?,
+    };
+    if f.severity >= min_severity { Some(hazard) } else { None }
 }
 
 struct FoundHazard {
@@ -238,7 +236,7 @@ fn find_hazards(input: &PlanInput) -> Vec<FoundHazard> {
     let mut found = find_closed_peer_urls(input);
     found.extend(find_in_view(&input.view, &input.different_data));
     for f in input.findings.iter().flat_map(Finding::parts) {
-        let Some(hazard) = Hazard::of(f) else { continue };
+        let Some(hazard) = hazard_of(f) else { continue };
         let is_lasting = f.life.is_lasting();
         // Several signals can have shown the same hazard.
         let is_known = f.key.member.is_some()
@@ -283,7 +281,7 @@ pub(in crate::ops) fn find_slow_sync(input: &PlanInput, m: &MemberView) -> Optio
     /// etcd logs a slow fsync from this time on.
     const LOGGED_SYNC: Duration = Duration::from_secs(1);
     let findings = input.findings.iter().flat_map(Finding::parts).filter(|f| {
-        Hazard::of(f) == Some(Hazard::SlowDisk)
+        hazard_of(f) == Some(Hazard::SlowDisk)
             && f.life.ended_at().is_none()
             && f.members.contains(&MemberKey::of(m))
     });
@@ -342,7 +340,7 @@ impl FoundHazard {
     }
 
     fn response(&self, step: &TableStep) -> Response {
-        let cell = self.hazard.cell(step.column);
+        let cell = cell(self.hazard, step.column);
         let is_own = self.member.is_some_and(|id| step.own.contains(&id));
         let response = if is_own { cell.own } else { cell.other };
         if self.is_lasting { response } else { response.min(Response::Warn) }
@@ -467,7 +465,7 @@ pub fn markdown() -> String {
     let mut table = format!("| hazard | {} |\n|---|{rule}\n", Column::iter().join(" | "));
     for hazard in Hazard::iter() {
         let mut cells = Column::iter().map(|column| {
-            let Cell { own, other } = hazard.cell(column);
+            let Cell { own, other } = cell(hazard, column);
             if own == other { own.to_string() } else { format!("{own} / {other}") }
         });
         table += &format!("| {hazard} | {} |\n", cells.join(" | "));

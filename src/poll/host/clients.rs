@@ -131,7 +131,7 @@ impl ClientMeter {
             *self = Self::default();
         }
         let before = std::mem::replace(&mut self.counters, HashMap::with_capacity(connections.len()));
-        let mut sum = self.sums.back().map(|(_, sum)| *sum).unwrap_or_default();
+        let mut sum = self.sums.back().map_or_default(|(_, sum)| *sum);
         let mut clients = HashMap::<ClientName, ByteCounts>::new();
         for (name, socket) in connections {
             let counters = ByteCounts { sent: socket.sent, received: socket.received };

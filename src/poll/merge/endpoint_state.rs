@@ -364,7 +364,7 @@ impl EndpointState {
     pub(crate) fn enter(&mut self, state: MemberState, detail: Option<UntrustedText>, at: Timestamp) {
         if self.row.state != state {
             let was = self.row.state.as_str();
-            let reason = detail.as_ref().map(ToString::to_string).unwrap_or_default();
+            let reason = detail.as_ref().map_or_default(ToString::to_string);
             tracing::info!(endpoint = %self.endpoint, state = state.as_str(), was, reason);
             self.row.state = state;
             self.row.since = at;

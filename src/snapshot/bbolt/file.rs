@@ -247,7 +247,7 @@ fn unpack(file: &File, path: &Path) -> Result<Option<UnpackedFile>, SnapshotErro
     if !has_snapshot_header(file)
         && let Some(Archive { description, unpack_command }) = Archive::detect(path)
     {
-        let command = unpack_command.map(|command| format!(": {command}")).unwrap_or_default();
+        let command = unpack_command.map_or_default(|command| format!(": {command}"));
         let what = format!("the file is {description}. First unpack the snapshot{command}");
         return Err(SnapshotError::io(path, io::Error::other(what)));
     }

@@ -186,7 +186,7 @@ impl SnapshotMetadata {
     /// Two contexts are two clusters, but a save without a context can be of either.
     pub(crate) fn is_of_cluster(&self, id: Option<ClusterId>, name: &str) -> bool {
         let own_name = self.cluster_name.as_str();
-        let without_context = id.map(ClusterId::short_name).unwrap_or_default();
+        let without_context = id.map_or_default(ClusterId::short_name);
         self.cluster_id == id && (own_name == name || own_name == without_context || name == without_context)
     }
 

@@ -242,7 +242,7 @@ impl RecordedDashboard {
         let mut live = watch.poll().views();
         let request =
             PlanRequest::Defragment(DefragOptions { move_leader: Some(true), ..DefragOptions::default() });
-        let plan = plan(&request, &self.state.shown.view).unwrap();
+        let plan = plan(&request, self.state.shown.evidence()).unwrap();
         let operation = Operation::new(plan.clone(), self.state.shown.data_time);
         self.handle(RecordingEntry::Started(Box::new(operation)));
         let (send, mut events) = tokio::sync::mpsc::unbounded_channel();
@@ -298,8 +298,8 @@ async fn replay_draws_the_same_screens_as_the_live_dashboard() {
         v.members.len() == 3 && v.members.iter().all(|m| m.metrics.is_some() && m.lag.is_some())
     };
     let deadline = Instant::now() + wait_timeout();
-    while !(is_complete(&dashboard.state.shown.view)
-        && dashboard.state.shown.verdict.kind >= VerdictKind::Healthy)
+    while !(is_complete(dashboard.state.shown.evidence())
+        && dashboard.state.shown.verdict().kind >= VerdictKind::Healthy)
     {
         assert!(Instant::now() < deadline, "timed out waiting for a healthy cluster with metrics");
         dashboard.handle_next_view(&mut live).await;

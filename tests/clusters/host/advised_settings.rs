@@ -425,7 +425,12 @@ fn find_named_settings(path: &Path, found: &mut BTreeSet<&'static str>) {
 #[test]
 fn each_setting_in_the_text_of_a_step_has_a_case() {
     let mut named = BTreeSet::new();
-    for path in ["src/advice", "src/diagnose", "src/ops", "assets/etcd-causes.toml"] {
+    for path in [
+        "crates/diagnosis/src/advice",
+        "crates/diagnosis/src/diagnose",
+        "crates/diagnosis/assets/etcd-causes.toml",
+        "src/ops",
+    ] {
         find_named_settings(&root().join(path), &mut named);
     }
     assert!(named.contains("snapshot-count"), "{named:?}");

@@ -1,4 +1,4 @@
-//! The files of `src` do not import each other in circles.
+//! The source files do not import each other in circles.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -190,8 +190,8 @@ impl FileGraph {
 
 #[test]
 fn src_has_no_circle() {
-    let graph = FileGraph::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
-    let circles = graph.circular_imports().join("\n");
+    let graphs = super::modules::source_directories().map(|src| FileGraph::read(&src));
+    let circles = graphs.iter().flat_map(FileGraph::circular_imports).join("\n");
     assert!(circles.is_empty(), "move the shared items to a file that imports none of these:\n{circles}");
 }
 

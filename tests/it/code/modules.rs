@@ -17,11 +17,11 @@ const MODULES: &[(&str, &str)] = &[
     ("config", "advice host model os"),
     ("etcd", "config host kubectl model os resolver"),
     ("snapshot", "advice model os protobuf"),
-    ("poll", "advice config etcd host kubectl model os"),
-    ("diagnose", "advice glossary model poll"),
+    ("poll", "advice config diagnose etcd host kubectl model os"),
+    ("diagnose", "advice glossary model"),
     ("sandbox", "etcd host model os snapshot"),
     ("lab::view", "model snapshot"),
-    ("lab", "advice etcd host kubernetes lab::view model os sandbox snapshot"),
+    ("lab", "advice diagnose etcd host kubernetes lab::view model os sandbox snapshot"),
     ("ops", "advice config diagnose etcd glossary host model os poll sandbox snapshot"),
     ("keys", "config etcd host kubernetes model ops os poll snapshot"),
     ("recording", "lab::view model ops os snapshot"),
@@ -32,7 +32,7 @@ const MODULES: &[(&str, &str)] = &[
         "advice config dashboard::state diagnose glossary lab::view model ops poll recording snapshot",
     ),
     ("dashboard::terminal", "dashboard::state model"),
-    ("testing", "config diagnose host lab lab::view model ops os poll recording snapshot"),
+    ("testing", "advice config diagnose host lab lab::view model ops os poll recording snapshot"),
     (
         "dashboard",
         "advice config dashboard::state dashboard::terminal dashboard::ui diagnose etcd keys kubernetes \
@@ -64,6 +64,11 @@ pub fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
+/// The root package passes on the modules of the crate, so `crate::model` means the same in both.
+pub fn source_directories() -> [PathBuf; 2] {
+    [root().join("src"), root().join("crates/diagnosis/src")]
+}
+
 /// The module of [`MODULES`] that a path such as `dashboard::ui::theme` belongs to.
 fn module_of(path: &str) -> Option<&'static str> {
     let names = MODULES.iter().map(|(name, _)| *name);
@@ -73,14 +78,15 @@ fn module_of(path: &str) -> Option<&'static str> {
 }
 
 fn module_of_file(file: &Path) -> Option<&'static str> {
-    let path = file.strip_prefix(root().join("src")).unwrap().with_extension("");
+    let path =
+        source_directories().iter().find_map(|src| file.strip_prefix(src).ok()).unwrap().with_extension("");
     module_of(&path.display().to_string().replace('/', "::"))
 }
 
 #[test]
 fn modules_use_only_the_modules_below_them() {
     let mut checked = 0;
-    for file in sources(&root().join("src")) {
+    for file in source_directories().iter().flat_map(|src| sources(src)) {
         let Some(module) = module_of_file(&file) else { continue };
         let (_, allowed) = MODULES.iter().find(|(name, _)| *name == module).unwrap();
         let text = fs::read_to_string(&file).unwrap();
@@ -115,7 +121,7 @@ fn modules_use_only_the_modules_below_them() {
 
 #[test]
 fn each_module_is_in_the_table() {
-    for entry in fs::read_dir(root().join("src")).unwrap() {
+    for entry in source_directories().iter().flat_map(|src| fs::read_dir(src).unwrap()) {
         let path = entry.unwrap().path();
         if path.is_dir() {
             let name = path.file_name().unwrap().to_str().unwrap().to_owned();

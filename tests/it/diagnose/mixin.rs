@@ -153,8 +153,8 @@ fn findings_match_the_alerts_that_fire() {
         // The mixin has no notes.
         let is_alert = |f: &&Finding| f.severity > Severity::Note && RULES.contains(&name_of(f));
         let mut diagnoser = Diagnoser::default();
-        diagnoser.history = history;
-        let found = diagnoser.conclude(&view, &Sources::default()).findings;
+        diagnoser.set_history(history);
+        let found = diagnoser.conclude(&view, &Sources::default()).findings().to_vec();
         assert_eq!(
             found.iter().flat_map(Finding::parts).filter(is_alert).map(describe).sorted().dedup().join(", "),
             expected,

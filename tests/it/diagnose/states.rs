@@ -26,9 +26,9 @@ fn each_recorded_state_has_its_verdict_and_first_finding() {
                 diagnoser.follow(view, &Sources::default());
             }
             let diagnosis = diagnoser.follow(last, &Sources::default());
-            let rule = diagnosis.findings.first().map(|finding| finding.key.rule);
+            let rule = diagnosis.findings().first().map(|finding| finding.key.rule);
             assert_eq!(
-                (diagnosis.verdict.kind, rule, last.responding_voter_count()),
+                (diagnosis.verdict().kind, rule, last.responding_voter_count()),
                 (state.kind, state.rule, 3 - state.suspended.len() - state.killed.len()),
                 "{} on {version}",
                 state.name

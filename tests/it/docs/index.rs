@@ -24,7 +24,7 @@ fn security_claims_name_tests_that_exist() {
         let files = crate::code::modules::sources(&directory().join("..").join(below)).into_iter();
         files.map(|f| std::fs::read_to_string(f).unwrap()).collect::<String>()
     };
-    let code = source("src") + &source("tests");
+    let code = source("src") + &source("crates") + &source("tests");
     let functions: HashSet<_> = code
         .lines()
         .filter_map(|line| line.strip_suffix("() {")?.rsplit_once("fn "))
@@ -93,7 +93,7 @@ fn links_have_existing_targets() {
 #[test]
 fn runbooks_of_steps_exist() {
     let mut checked = 0;
-    for file in ["../src/advice/guide.rs", "../assets/etcd-causes.toml"] {
+    for file in ["../crates/diagnosis/src/advice/guide.rs", "../crates/diagnosis/assets/etcd-causes.toml"] {
         for rest in page(file).split("\"etcdtop/docs/").skip(1) {
             let target = rest.split('"').next().unwrap();
             let (name, heading) = target.split_once('#').unwrap_or((target, ""));
@@ -106,8 +106,8 @@ fn runbooks_of_steps_exist() {
     assert!(checked > 10, "only {checked} links");
 }
 
-const SOURCE_DIRECTORIES: [&str; 8] =
-    [".ci", ".github", "assets", "docs", "packaging", "src", "tests", "tools"];
+const SOURCE_DIRECTORIES: [&str; 9] =
+    [".ci", ".github", "assets", "crates", "docs", "packaging", "src", "tests", "tools"];
 
 fn add_paths(path: PathBuf, found: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(&path).into_iter().flatten() {
@@ -126,7 +126,10 @@ fn is_source_path(span: &str) -> bool {
         return true;
     }
     let Some((first, _)) = span.split_once('/') else { return false };
-    SOURCE_DIRECTORIES.contains(&first) || directory().join(format!("../src/{first}.rs")).exists()
+    SOURCE_DIRECTORIES.contains(&first)
+        || crate::code::modules::source_directories()
+            .iter()
+            .any(|src| src.join(format!("{first}.rs")).exists())
 }
 
 /// A document can leave out the start of a path, such as `src/`.

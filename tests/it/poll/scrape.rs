@@ -121,7 +121,7 @@ async fn scrape(access: ConnectionOptions, address: &str) -> Result<etcdtop::mod
     assert!(m.state.is_healthy(), "{m:?}");
     match (&m.metrics, &m.metrics_error) {
         (Some(sample), None) => Ok((**sample).clone()),
-        (_, error) => Err(error.as_ref().map(ToString::to_string).unwrap_or_default()),
+        (_, error) => Err(error.as_ref().map_or_default(ToString::to_string)),
     }
 }
 

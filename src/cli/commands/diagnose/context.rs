@@ -5,10 +5,10 @@ use jiff::tz::TimeZone;
 
 use super::report::DiagnosisReport;
 use crate::cli::output::{TextReport, Tone};
+use crate::diagnose::Finding;
 use crate::diagnose::host_rows::{HostRow, Topic, host_rows};
-use crate::diagnose::{Finding, RecentEvent};
 use crate::model::installation::InstallationKind;
-use crate::model::{ClusterEvidence, MemberState, MemberView, TimeSpan, VerdictKind};
+use crate::model::{ClusterEvidence, Event, MemberState, MemberView, TimeSpan, VerdictKind};
 
 const MAX_EVENTS: usize = 3;
 const MAX_KERNEL_MESSAGES: usize = 3;
@@ -26,7 +26,7 @@ pub(super) fn add_cluster(out: &mut TextReport, report: &DiagnosisReport<'_>, sh
     if shown != ContextRows::Marked {
         out.row(Tone::Quiet, "cluster", &report.origin);
     }
-    let kind = report.view.installation().kind;
+    let kind = report.evidence().installation().kind;
     if shown == ContextRows::All && kind != InstallationKind::Unknown {
         out.more(format!("installation: {kind}"));
     }
@@ -52,11 +52,11 @@ pub(super) fn add_hosts(
 ) -> Option<String> {
     let explain = shown == ContextRows::All;
     let mut names = Vec::new();
-    let view = &report.view;
-    let main = main_member(view, &report.findings);
+    let view = report.evidence();
+    let main = main_member(view, report.findings());
     for m in view.members.iter().sorted_by_key(|m| Some(*m) != main) {
         let is_main = Some(m) == main;
-        let mut rows = host_rows(view, &report.signals, &report.findings, m, &TimeZone::UTC);
+        let mut rows = host_rows(view, report.diagnosis.signals(), report.findings(), m, &TimeZone::UTC);
         if !explain {
             rows.retain(|row| {
                 if row.topic.is_resource() { is_main } else { row.mark.is_some() && !row.is_explained }
@@ -79,7 +79,7 @@ pub(super) fn add_hosts(
         }
     }
     // The messages can be about any program, so a cluster without a problem does not need them.
-    if explain || report.findings.iter().any(Finding::is_problem) {
+    if explain || report.findings().iter().any(Finding::is_problem) {
         let messages = report.kernel_messages().unwrap_or_default();
         for message in messages.iter().tail(if explain { messages.len() } else { MAX_KERNEL_MESSAGES }) {
             out.row(
@@ -97,7 +97,7 @@ pub(super) fn add_hosts(
 
 /// Returns the member for the host rows: that of the worst finding, else of this host, else the leader.
 fn main_member<'a>(view: &'a ClusterEvidence, findings: &[Finding]) -> Option<&'a MemberView> {
-    let worst = findings.first().filter(|f| f.is_problem()).map(|f| f.rows(view)).unwrap_or_default();
+    let worst = findings.first().filter(|f| f.is_problem()).map_or_default(|f| f.rows(view));
     let mut candidates =
         view.members.iter().filter(|m| view.is_local(m) || m.state.is_responding()).collect_vec();
     candidates.sort_by_key(|m| (!worst.contains(m), !view.is_local(m), m.id != view.leader));
@@ -105,14 +105,14 @@ fn main_member<'a>(view: &'a ClusterEvidence, findings: &[Finding]) -> Option<&'
 }
 
 fn describe_host(report: &DiagnosisReport<'_>, m: &MemberView, main: Option<&MemberView>) -> String {
-    let view = &report.view;
+    let view = report.evidence();
     let mut text = m.label();
     // The reader expects the member of this host first.
     if main.is_some_and(|main| !view.is_local(main)) && view.members.iter().any(|m| view.is_local(m)) {
         text += if view.is_local(m) { " (this host)" } else { " (another host)" };
     }
     // The first line of a healthy cluster names its leader.
-    let is_named_leader = report.verdict.kind == VerdictKind::Healthy && m.id == view.leader;
+    let is_named_leader = report.verdict().kind == VerdictKind::Healthy && m.id == view.leader;
     if m.state == MemberState::NoLeader {
         text += ", no leader";
     } else if let Some(role) = m.role.label().filter(|_| m.state.is_responding() && !is_named_leader) {
@@ -121,7 +121,7 @@ fn describe_host(report: &DiagnosisReport<'_>, m: &MemberView, main: Option<&Mem
     if Some(m) != main {
         return text;
     }
-    let is_named = view.usage_beside(m).is_some() && report.findings.iter().any(Finding::names_blind_spot);
+    let is_named = view.usage_beside(m).is_some() && report.findings().iter().any(Finding::names_blind_spot);
     if !is_named && let Some(reason) = report.resources_of(m).blind_spot {
         return format!("{text}; {reason}");
     }
@@ -155,38 +155,39 @@ pub(super) fn add_events(
     } else {
         group_events(&report.recent).into_iter().tail(MAX_EVENTS).collect_vec()
     };
-    let is_about_host = !explain && groups.iter().flatten().all(|event| host == Some(event.member.as_str()));
+    let is_about_host =
+        !explain && groups.iter().flatten().all(|event| host == Some(&event.subject(report.evidence())));
     for (index, group) in groups.iter().enumerate() {
         let Some(event) = group.last() else { continue };
         let members = match group.len() {
             _ if is_about_host => String::new(),
-            count if count > 1 && count == report.view.member_count() => "all members: ".into(),
-            _ => format!("{}: ", group.iter().map(|event| &event.member).join(", ")),
+            count if count > 1 && count == report.evidence().member_count() => "all members: ".into(),
+            _ => format!("{}: ", group.iter().map(|event| event.subject(report.evidence())).join(", ")),
         };
-        let first = event.first_at.strftime("%T");
+        let first = event.time.earliest.strftime("%T");
         let repeats = match event.count {
             1 if event.is_span => format!(", some time after {first}"),
-            1 if !explain || event.first_at.as_second() == event.at.as_second() => String::new(),
+            1 if !explain || event.time.earliest.as_second() == event.at.as_second() => String::new(),
             1 => format!(", from {first}"),
             count => format!(", {count} times since {first}"),
         };
         let zone = if index == 0 { " (UTC)" } else { "" };
         let time = event.at.strftime("%T").to_string();
-        let text = event.text_beside(report.findings.first());
+        let text = event.line_beside(report.findings().first());
         out.row(Tone::Quiet, &time, format!("{members}{text}{repeats}{zone}"));
     }
 }
 
 /// Joins the same change of several members at the same time. What only a counter shows has no such time.
-fn group_events(events: &[RecentEvent]) -> Vec<Vec<&RecentEvent>> {
-    let mut groups = Vec::<Vec<&RecentEvent>>::new();
+fn group_events(events: &[Event]) -> Vec<Vec<&Event>> {
+    let mut groups = Vec::<Vec<&Event>>::new();
     for event in events.iter().filter(|event| !event.is_only_counted) {
-        let is_same = |first: &RecentEvent| {
-            (&first.text, first.count) == (&event.text, event.count)
+        let is_same = |first: &Event| {
+            (&first.line, first.count) == (&event.line, event.count)
                 && TimeSpan::new(first.at, event.at).is_exact()
         };
         let index = groups.iter().position(|group| is_same(group[0]));
-        let mut group = index.map(|index| groups.remove(index)).unwrap_or_default();
+        let mut group = index.map_or_default(|index| groups.remove(index));
         group.push(event);
         groups.push(group);
     }
@@ -195,7 +196,7 @@ fn group_events(events: &[RecentEvent]) -> Vec<Vec<&RecentEvent>> {
 
 /// Names what the verdict lacks. Only `explain` lists what a member that is down or on another host implies.
 pub(super) fn add_gaps(out: &mut TextReport, report: &DiagnosisReport<'_>, explain: bool) {
-    let view = &report.view;
+    let view = report.evidence();
     let entries = report.not_read.iter().filter(|entry| explain || !entry.is_expected).collect_vec();
     for entry in entries.iter().unique_by(|entry| (&entry.members, &entry.reason)) {
         let same =

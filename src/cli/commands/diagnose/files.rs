@@ -204,12 +204,12 @@ fn view_of(etcd: LocalEtcd) -> ClusterEvidence {
 }
 
 fn judge(etcd: LocalEtcd) -> Vec<Finding> {
-    Diagnoser::once(&view_of(etcd), &Sources::default()).findings
+    Diagnoser::once(&view_of(etcd), &Sources::default()).findings().to_vec()
 }
 
 fn describe_extent(name: &UntrustedText, log: &LogReport) -> String {
     let all = Tally { count: log.lines, worst: None, first_at: log.first_line_at, last_at: log.last_line_at };
-    let version = log.version.as_ref().map(|version| format!(" ({version})")).unwrap_or_default();
+    let version = log.version.as_ref().map_or_default(|version| format!(" ({version})"));
     let end = if log.is_stopped { "; then it was stopped" } else { "" };
     format!("{name}{version}: read {}{end}", describe_lines(log, all))
 }
@@ -249,7 +249,7 @@ fn describe_error(log: &LogReport, error: &LogEntry) -> String {
 
 fn describe_lines(log: &LogReport, lines: Tally) -> String {
     let count = quantity(lines.count, "line");
-    let worst = lines.worst.map(|worst| format!(", up to {}", latency(worst))).unwrap_or_default();
+    let worst = lines.worst.map_or_default(|worst| format!(", up to {}", latency(worst)));
     let Some((first, last)) = lines.first_at.zip(lines.last_at) else {
         return format!("{count} without a date{worst}");
     };

@@ -1,6 +1,5 @@
 //! The result of `diagnose`, its JSON and its exit code.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use color_eyre::Result;
@@ -16,16 +15,15 @@ use crate::cli::exit::{Exit, PluginStatus};
 use crate::dashboard::state::Keymap;
 use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::host_rows::{HostRow, host_rows};
-use crate::diagnose::readings::Reading;
 use crate::diagnose::readings::resources::MemberResources;
-use crate::diagnose::{Diagnosis, Finding, NotRead, RecentEvent, list_recent_events};
+use crate::diagnose::{Diagnosis, Finding, NotRead, list_recent_events};
 use crate::model::cluster::hashes::HashCheck;
 use crate::model::host::usage::KernelMessage;
 use crate::model::installation::InstallationKind;
 use crate::model::metrics::{NOW, RECENT};
 use crate::model::units::time_between;
 use crate::model::{
-    ClusterEvidence, ClusterId, MemberState, MemberView, Sentence, Severity, Verdict, VerdictKind,
+    ClusterEvidence, ClusterId, Event, MemberState, MemberView, Sentence, Severity, Verdict, VerdictKind,
 };
 
 pub struct DiagnosisReport<'k> {
@@ -35,13 +33,9 @@ pub struct DiagnosisReport<'k> {
     pub(super) name: String,
     /// How the cluster was chosen.
     pub(super) origin: String,
-    pub view: Arc<ClusterEvidence>,
-    pub verdict: Verdict,
-    pub findings: Vec<Finding>,
+    pub diagnosis: Diagnosis,
     pub snapshot_age: Option<Duration>,
-    pub(super) ended: Vec<Finding>,
-    pub(super) signals: Vec<Reading>,
-    pub(super) recent: Vec<RecentEvent>,
+    pub(super) recent: Vec<Event>,
     pub(super) not_read: Vec<NotRead>,
     /// Trouble of etcdtop itself, such as the warnings of its settings.
     pub(super) notes: Vec<Sentence>,
@@ -71,7 +65,7 @@ pub struct DiagnosisJson<'a> {
     ended_findings: Vec<FindingJson<'a>>,
     kernel_messages: Option<Vec<&'a KernelMessage>>,
     signals: Vec<SignalJson>,
-    recent: &'a [RecentEvent],
+    recent: Vec<RecentJson>,
     not_read: &'a [NotRead],
     snapshot_age_seconds: Option<u64>,
     hashes: Option<&'a HashCheck>,
@@ -82,52 +76,43 @@ pub struct DiagnosisJson<'a> {
 }
 
 #[derive(Serialize)]
+struct RecentJson {
+    at: Timestamp,
+    first_at: Timestamp,
+    is_span: bool,
+    count: u64,
+    member: String,
+    text: String,
+}
+
+impl RecentJson {
+    fn new(evidence: &ClusterEvidence, event: &Event) -> Self {
+        Self {
+            at: event.at,
+            first_at: event.time.earliest,
+            is_span: event.is_span,
+            count: event.count,
+            member: event.subject(evidence),
+            text: event.line.to_string(),
+        }
+    }
+}
+
+#[derive(Serialize)]
 struct ThisHost {
     member: String,
     rows: Vec<HostRow>,
 }
 
 impl<'k> DiagnosisReport<'k> {
-    /// `operations` are those of etcdtop.
-    pub(super) fn new(
-        keys: &'k Keymap,
-        view: &Arc<ClusterEvidence>,
-        history: &ClusterHistory,
-        diagnosis: Diagnosis,
-        operations: &[RecentEvent],
-    ) -> Self {
-        let recent = list_recent_events(view, history, &diagnosis, operations);
-        let Diagnosis { verdict, findings, ended, signals, .. } = diagnosis;
-        let mut members = view.members.iter().filter_map(|m| m.id);
-        Self {
-            ended,
-            recent,
-            signals,
-            observed_since: history.started_at(),
-            observed: history.span(),
-            has_rates: members.any(|id| !history.scrape_window(view, id, NOW).is_empty()),
-            ..Self::from_findings(keys, Arc::clone(view), verdict, findings)
-        }
-    }
-
-    /// Creates a report that has only findings, as for a cluster from Prometheus.
-    pub fn from_findings(
-        keys: &'k Keymap,
-        evidence: impl Into<Arc<ClusterEvidence>>,
-        verdict: Verdict,
-        findings: Vec<Finding>,
-    ) -> Self {
+    pub fn new(keys: &'k Keymap, diagnosis: Diagnosis) -> Self {
         Self {
             keys,
             name: String::new(),
             origin: String::new(),
             notes: Vec::new(),
             observed_since: None,
-            view: evidence.into(),
-            verdict,
-            findings,
-            ended: Vec::new(),
-            signals: Vec::new(),
+            diagnosis,
             recent: Vec::new(),
             not_read: Vec::new(),
             observed: Duration::ZERO,
@@ -138,35 +123,72 @@ impl<'k> DiagnosisReport<'k> {
         }
     }
 
+    /// Adds the events of the last hour, and how long the cluster was observed.
+    pub(super) fn with_history(mut self, history: &ClusterHistory) -> Self {
+        let evidence = self.diagnosis.evidence();
+        let mut members = evidence.members.iter().filter_map(|m| m.id);
+        self.has_rates = members.any(|id| !history.scrape_window(evidence, id, NOW).is_empty());
+        self.recent = list_recent_events(&self.diagnosis, history);
+        self.observed_since = history.started_at();
+        self.observed = history.span();
+        self
+    }
+
+    pub(super) fn evidence(&self) -> &ClusterEvidence {
+        self.diagnosis.evidence()
+    }
+
+    pub(super) const fn verdict(&self) -> &Verdict {
+        self.diagnosis.verdict()
+    }
+
+    pub(super) fn findings(&self) -> &[Finding] {
+        self.diagnosis.findings()
+    }
+
     pub fn json(&self) -> DiagnosisJson<'_> {
         DiagnosisJson {
-            at: self.view.at,
-            cluster_id: self.view.cluster_id,
-            installation: self.view.installation().kind,
-            verdict: self.verdict.kind,
-            reason: self.verdict.reason.to_string(),
-            severity: self.findings.first().map(|f| f.severity),
+            at: self.evidence().at,
+            cluster_id: self.evidence().cluster_id,
+            installation: self.evidence().installation().kind,
+            verdict: self.verdict().kind,
+            reason: self.verdict().reason.to_string(),
+            severity: self.findings().first().map(|f| f.severity),
             observed_seconds: (self.observed.as_secs_f64() * 10.0).round() / 10.0,
             measured: self.has_rates,
-            findings: self.findings.iter().map(|f| FindingJson::new(&self.view, f, self.keys)).collect(),
-            findings_with_steps: self
-                .findings
+            findings: self
+                .findings()
                 .iter()
-                .positions(|f| has_short_steps(f, &self.findings))
+                .map(|f| FindingJson::new(self.evidence(), f, self.keys))
                 .collect(),
-            ended_findings: self.ended.iter().map(|f| FindingJson::new(&self.view, f, self.keys)).collect(),
+            findings_with_steps: self
+                .findings()
+                .iter()
+                .positions(|f| has_short_steps(f, self.findings()))
+                .collect(),
+            ended_findings: self
+                .diagnosis
+                .ended()
+                .iter()
+                .map(|f| FindingJson::new(self.evidence(), f, self.keys))
+                .collect(),
             kernel_messages: self.kernel_messages(),
-            signals: self.signals.iter().map(|reading| SignalJson::new(&self.view, reading)).collect(),
-            recent: &self.recent,
+            signals: self
+                .diagnosis
+                .signals()
+                .iter()
+                .map(|reading| SignalJson::new(self.evidence(), reading))
+                .collect(),
+            recent: self.recent.iter().map(|event| RecentJson::new(self.evidence(), event)).collect(),
             not_read: &self.not_read,
             hashes: self.hashes.as_ref().and_then(|h| h.as_ref().ok()),
             snapshot_age_seconds: self.snapshot_age.map(|age| age.as_secs()),
             hashes_error: self.hashes.as_ref().and_then(|h| h.as_ref().err()).map(ToString::to_string),
             hosts: self
-                .view
+                .evidence()
                 .members
                 .iter()
-                .map(|m| HostJson::new(&self.view, m, self.resources_of(m)))
+                .map(|m| HostJson::new(self.evidence(), m, self.resources_of(m)))
                 .collect(),
             this_host: self.this_host(),
             client_access: &self.client_access,
@@ -177,10 +199,12 @@ impl<'k> DiagnosisReport<'k> {
     pub fn exit(&self) -> Exit {
         // If the data could not be compared, the result is not ok.
         let hashes = self.hashes.as_ref().map(|h| h.as_ref().map_or(Severity::Warning, HashCheck::severity));
-        let others = self.findings.first().map(|f| f.severity).into_iter().chain(hashes);
-        let worst = others.fold(self.verdict.kind.severity(), Severity::max);
-        let is_unknown = match self.verdict.kind {
-            VerdictKind::Unreachable => self.view.members.iter().all(|m| m.state == MemberState::OutOfReach),
+        let others = self.findings().first().map(|f| f.severity).into_iter().chain(hashes);
+        let worst = others.fold(self.verdict().kind.severity(), Severity::max);
+        let is_unknown = match self.verdict().kind {
+            VerdictKind::Unreachable => {
+                self.evidence().members.iter().all(|m| m.state == MemberState::OutOfReach)
+            }
             VerdictKind::Connecting => worst == Severity::Note,
             _ => false,
         };
@@ -188,20 +212,20 @@ impl<'k> DiagnosisReport<'k> {
     }
 
     pub(super) fn resources_of(&self, m: &MemberView) -> MemberResources {
-        MemberResources::new(&self.view, &self.signals, &self.findings, m)
+        MemberResources::new(self.evidence(), self.diagnosis.signals(), self.findings(), m)
     }
 
     /// Returns the messages of the last hour, the newest last. `None` if they were not read.
     pub(super) fn kernel_messages(&self) -> Option<Vec<&KernelMessage>> {
-        let usage = self.view.members.iter().find_map(|m| self.view.usage_beside(m))?;
+        let usage = self.evidence().members.iter().find_map(|m| self.evidence().usage_beside(m))?;
         let messages = usage.kernel_messages.as_ref()?.iter();
-        Some(messages.filter(|message| time_between(message.at, self.view.at) <= RECENT).collect())
+        Some(messages.filter(|message| time_between(message.at, self.evidence().at) <= RECENT).collect())
     }
 
     fn this_host(&self) -> Option<ThisHost> {
-        let view = &self.view;
+        let view = self.evidence();
         for m in view.local_row().map(|(_, m)| m).into_iter().chain(&view.members) {
-            let rows = host_rows(view, &self.signals, &self.findings, m, &TimeZone::UTC);
+            let rows = host_rows(view, self.diagnosis.signals(), self.findings(), m, &TimeZone::UTC);
             if rows.iter().any(|row| !row.topic.is_resource()) {
                 return Some(ThisHost { member: m.label(), rows });
             }

@@ -39,7 +39,7 @@ pub(super) fn add_unusual(
             format!("{value} on {}", names.join(", "))
         });
         let severity = readings.iter().filter_map(|r| r.severity()).max();
-        let limit = limit(readings[0], severity).map(|limit| format!(" (limit {limit})")).unwrap_or_default();
+        let limit = limit(readings[0], severity).map_or_default(|limit| format!(" (limit {limit})"));
         out.row(
             Tone::Note,
             "unusual",

@@ -29,7 +29,7 @@ fn report<'k>(keys: &'k Keymap, views: &[Arc<ClusterEvidence>]) -> DiagnosisRepo
     }
     let last = views.last().unwrap();
     let diagnosis = diagnoser.conclude(last, &Sources::default());
-    let mut report = DiagnosisReport::new(keys, last, &diagnoser.history, diagnosis, &[]);
+    let mut report = DiagnosisReport::new(keys, diagnosis).with_history(diagnoser.history());
     report.name = "etcd-7bf2".into();
     report.origin = "found on this host (kubeadm, https://127.0.0.1:2379)".into();
     report
@@ -51,12 +51,12 @@ fn worst_finding_of_each_recorded_state_is_on_the_screen_with_its_first_step() {
     for file in recorded_states() {
         let report = report(&keys, &recorded_views(&file));
         let text = render(&report, false);
-        let Some(worst) = report.findings.first().filter(|f| f.is_problem()) else {
+        let Some(worst) = report.findings().first().filter(|f| f.is_problem()) else {
             assert!(screen_rows(&text) <= VISIBLE_ROWS, "{}:\n{text}", file.display());
             continue;
         };
         let mut steps = TextReport::default();
-        steps.steps(&worst.next, &report.view.connection);
+        steps.steps(&worst.next, &report.evidence().connection);
         let steps = steps.render(TERMINAL);
         let (_, last) = text.rsplit_once("\n\n").unwrap();
         let words = last.split_whitespace().join(" ");
@@ -154,8 +154,10 @@ fn printed_parts(findings: &[Finding], explain: bool) -> String {
     let keys = Keymap::default();
     let is_critical = findings[0].severity == Severity::Critical;
     let verdict = Verdict::new(if is_critical { VerdictKind::Critical } else { VerdictKind::Warning }, "");
-    let report =
-        DiagnosisReport::from_findings(&keys, cluster_without_findings(1), verdict, findings.to_vec());
+    let report = DiagnosisReport::new(
+        &keys,
+        crate::diagnose::Diagnosis::example(cluster_without_findings(1), verdict, findings.to_vec()),
+    );
     let text = render(&report, explain);
     text.split([' ', '.', ':', '\n'])
         .filter(|word| word.starts_with("line-") || word.starts_with("step-"))
@@ -199,7 +201,8 @@ fn start_of_the_observation_is_not_the_start_of_a_problem() {
         let mut findings = vec![finding(Severity::Warning, "w")];
         findings[0].since = Some(ago(seconds));
         let verdict = Verdict::new(VerdictKind::Warning, "");
-        let mut report = DiagnosisReport::from_findings(&keys, view.clone(), verdict, findings);
+        let mut report =
+            DiagnosisReport::new(&keys, crate::diagnose::Diagnosis::example(view.clone(), verdict, findings));
         report.observed_since = Some(ago(6));
         assert!(
             render(&report, false).contains(&format!("line-w, {expected}")),
@@ -235,6 +238,9 @@ fn first_line_does_not_blame_a_warning_for_a_worse_verdict() {
     let keys = Keymap::default();
     let verdict = Verdict::new(VerdictKind::Degraded, "m3 is starting");
     let findings = vec![finding(Severity::Warning, "w")];
-    let report = DiagnosisReport::from_findings(&keys, cluster_without_findings(3), verdict, findings);
+    let report = DiagnosisReport::new(
+        &keys,
+        crate::diagnose::Diagnosis::example(cluster_without_findings(3), verdict, findings),
+    );
     assert_eq!(render(&report, false).lines().next(), Some("DEGRADED  m3 is starting"));
 }

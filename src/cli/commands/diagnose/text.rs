@@ -27,15 +27,15 @@ impl DiagnosisReport<'_> {
     fn text_with(&self, shown: ContextRows, width: Option<u16>) -> TextReport {
         let explain = shown == ContextRows::All;
         let mut out = TextReport::default();
-        let summary = add_first_line(&mut out, &self.name, &self.view, &self.verdict, &self.findings);
-        if explain && !rest_of_reason(&self.verdict, &self.findings, &summary).is_empty() {
-            out.row(Tone::Quiet, "verdict", &self.verdict.reason);
+        let summary = add_first_line(&mut out, &self.name, self.evidence(), self.verdict(), self.findings());
+        if explain && !rest_of_reason(self.verdict(), self.findings(), &summary).is_empty() {
+            out.row(Tone::Quiet, "verdict", &self.verdict().reason);
         }
         context::add_cluster(&mut out, self, shown);
         let host = context::add_hosts(&mut out, self, shown);
         if !explain {
-            let findings = self.findings.iter().chain(&self.ended).collect_vec();
-            signals::add_unusual(&mut out, &self.view, &self.signals, &findings);
+            let findings = self.findings().iter().chain(self.diagnosis.ended()).collect_vec();
+            signals::add_unusual(&mut out, self.evidence(), self.diagnosis.signals(), &findings);
         }
         if shown != ContextRows::Marked {
             context::add_events(&mut out, self, host.as_deref(), explain);
@@ -45,9 +45,12 @@ impl DiagnosisReport<'_> {
             out.row(Tone::Note, "note", note);
         }
         if explain {
-            out.table(signals::table(&self.view, &self.signals, width));
+            out.table(signals::table(self.evidence(), self.diagnosis.signals(), width));
         }
-        let Self { view, findings, signals, observed_since, keys, .. } = self;
+        let Self { observed_since, keys, .. } = self;
+        let view = self.evidence();
+        let findings = self.findings();
+        let signals = self.diagnosis.signals();
         FindingsText { evidence: view, findings, signals, observed_since: *observed_since, keys, explain }
             .add_to(&mut out);
         out

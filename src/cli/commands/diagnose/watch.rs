@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::findings::{short_line, short_observations};
 use super::json::FindingJson;
 use super::known_snapshot::latest_snapshot;
+use super::resumption::read_interruption;
 use crate::advice::next_step::Reader;
 use crate::cli::collector::{Collector, HOST_TIMEOUT, Reach};
 use crate::cli::connect::{endpoint_hint, output_format};
@@ -20,9 +21,11 @@ use crate::cli::first_line::summary;
 use crate::cli::output::{TextReport, Tone, is_stdout_closed, print_json};
 use crate::config::{OutputFormat, Settings};
 use crate::dashboard::state::Keymap;
-use crate::diagnose::{Diagnosis, Finding, FindingChange, FindingKey, finding_of_verdict};
+use crate::diagnose::{
+    Diagnosis, FindingChange, FindingKey, FindingKind, Input, Purpose, finding_of_verdict,
+};
 use crate::etcd::ConnectionOptions;
-use crate::model::{ClusterEvidence, Sentence, VerdictKind, sentence};
+use crate::model::{Sentence, VerdictKind, sentence};
 use crate::ops::SnapshotLister;
 use crate::poll::{HostDemand, PollOptions};
 
@@ -48,32 +51,29 @@ struct WatchText {
 
 impl WatchText {
     /// Returns a row for each change, and the steps of a new worst finding.
-    fn follow(
-        &mut self,
-        view: &ClusterEvidence,
-        diagnosis: &Diagnosis,
-        changes: &[(FindingChange, Finding)],
-    ) -> TextReport {
-        let Diagnosis { verdict, findings, .. } = diagnosis;
+    fn follow(&mut self, diagnosis: &Diagnosis) -> TextReport {
+        let evidence = diagnosis.evidence();
+        let verdict = diagnosis.verdict();
+        let findings = diagnosis.findings();
         let mut out = TextReport::default();
-        let time = view.at.strftime("%T").to_string();
+        let time = evidence.at.strftime("%T").to_string();
         let worst = findings.first().filter(|f| f.is_problem());
         let new_worst = worst.filter(|f| self.worst.as_ref() != Some(&f.key));
         if self.verdict != Some(verdict.kind) {
             let mut text = sentence!("{}  {}", &verdict.headline, &self.name);
             // Otherwise the row of the finding has the reason.
             if new_worst.is_none() || finding_of_verdict(verdict, findings).is_none() {
-                text.push(sentence!(": {}", summary(view, verdict, findings, 0)));
+                text.push(sentence!(": {}", summary(evidence, verdict, findings, 0)));
             }
             if self.verdict.is_none() {
-                text.push(view.at.strftime(" (%F, UTC)").to_string());
+                text.push(evidence.at.strftime(" (%F, UTC)").to_string());
             }
             out.row(verdict.kind, &time, text);
             self.verdict = Some(verdict.kind);
         }
         self.worst = worst.map(|f| f.key.clone());
         let mut last_change = None;
-        for (change, f) in changes {
+        for (change, f) in diagnosis.changes() {
             if *change == FindingChange::Over {
                 // A last resort is an offer, and no problem that could end.
                 if f.is_problem() || !f.is_alternative() {
@@ -88,10 +88,10 @@ impl WatchText {
         if let Some(f) = new_worst {
             let change = last_change.unwrap_or_else(|| "still".into());
             out.row(f.severity, &time, sentence!("{change}, {}: {}", f.severity.as_str(), f.line()));
-            for observation in short_observations(view, f) {
+            for observation in short_observations(evidence, f) {
                 out.more(observation);
             }
-            out.steps(&f.next, &view.connection);
+            out.steps(&f.next, &evidence.connection);
         }
         out
     }
@@ -108,32 +108,35 @@ pub(super) async fn watch(
     let mut collector = Collector::start(settings, options).await?;
     collector.follow_lease_path(Reach::ClusterAndHost);
     collector.read_sources(Reach::ClusterAndHost, HOST_TIMEOUT).await;
-    notes.extend(endpoint_hint(settings, &collector.view));
+    notes.extend(endpoint_hint(settings, &collector.evidence));
     let poll = collector.poll.handle();
     let mut views = collector.poll.views();
     let _host_task = poll.follow_host(HostDemand::Findings);
-    let name = settings.cluster_name(collector.view.cluster_id);
+    let name = settings.cluster_name(collector.evidence.cluster_id);
     let mut text = WatchText { name, ..WatchText::default() };
     let lister = SnapshotLister::new(poll);
-    let mut snapshot = latest_snapshot(settings, &collector.view, &lister).await;
-    let mut interrupted = Vec::new();
-    Box::pin(super::interrupted::add_finding(&mut interrupted, settings, &collector, &lister, keys)).await;
-    for f in interrupted {
-        notes.push(sentence!("{}; {}", f.line(), f.next.print(Reader::Shell, &collector.view.connection)));
+    let mut snapshot = latest_snapshot(settings, &collector.evidence, &lister).await;
+    let interruption = Box::pin(read_interruption(settings, &collector, &lister, keys)).await;
+    let first = collector.diagnose_with(Input { interruption: interruption.as_ref(), ..Input::default() });
+    for f in first.findings().iter().filter(|f| f.kind == FindingKind::Interrupted) {
+        notes.push(sentence!(
+            "{}; {}",
+            f.line(),
+            f.next.print(Reader::Shell, &collector.evidence.connection)
+        ));
     }
     let mut listed_at = Instant::now();
     let format = output_format(settings);
     loop {
-        collector.follow_needed_usage().await;
-        let view = Arc::clone(&collector.view);
+        collector.follow_needed_sources().await;
         if listed_at.elapsed() > SNAPSHOT_INTERVAL {
-            snapshot = latest_snapshot(settings, &view, &lister).await;
+            snapshot = latest_snapshot(settings, &collector.evidence, &lister).await;
             listed_at = Instant::now();
         }
-        let diagnosis = collector.diagnoser.follow(&view, &snapshot.sources());
-        let changes = collector.diagnoser.take_changes(&diagnosis.findings, |_| true);
+        let input = Input { purpose: Purpose::Watch, sources: snapshot.sources(), ..Input::default() };
+        let diagnosis = collector.diagnose_with(input);
         if format == OutputFormat::Table {
-            let mut out = text.follow(&view, &diagnosis, &changes);
+            let mut out = text.follow(&diagnosis);
             for note in notes.drain(..) {
                 out.row(Tone::Note, "note", note);
             }
@@ -142,23 +145,22 @@ pub(super) async fn watch(
             for note in notes.drain(..) {
                 warning!("{note}");
             }
-            for (event, finding) in &changes {
+            for (event, finding) in diagnosis.changes() {
                 print_json(&ChangeJson {
-                    at: view.at,
+                    at: diagnosis.evidence().at,
                     event: *event,
-                    finding: FindingJson::new(&view, finding, keys),
+                    finding: FindingJson::new(diagnosis.evidence(), finding, keys),
                 })?;
             }
         }
         if is_stdout_closed() {
             return Ok(Exit::Done);
         }
-        collector.follow_needed_clients();
         if views.changed().await.is_err() {
             return Err(eyre!("polling stopped after an internal error"));
         }
-        let view = Arc::clone(&views.borrow_and_update());
-        collector.set_view(view).await;
+        let evidence = Arc::clone(&views.borrow_and_update());
+        collector.set_evidence(evidence).await;
     }
 }
 
@@ -180,9 +182,7 @@ mod tests {
         let mut text = WatchText { name: "prod".into(), ..WatchText::default() };
         let mut out = TextReport::default();
         for view in [&healthy, &one_down, &one_down, &two_down, &two_down, &healthy] {
-            let diagnosis = diagnoser.follow(view, &Sources::default());
-            let changes = diagnoser.take_changes(&diagnosis.findings, |_| true);
-            out.append(text.follow(view, &diagnosis, &changes));
+            out.append(text.follow(&diagnoser.follow(view, &Sources::default())));
         }
         insta::assert_snapshot!(out.render(StreamStyle { width: Some(80), has_color: false }));
     }

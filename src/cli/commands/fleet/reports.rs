@@ -28,7 +28,6 @@ use crate::cli::runtime::run_async;
 use crate::config::{FleetContext, FleetContexts, OutputFormat, PrometheusSettings, Settings};
 use crate::dashboard::keymap;
 use crate::dashboard::state::Keymap;
-use crate::diagnose::Finding;
 use crate::etcd::ConnectionOptions;
 use crate::model::cluster::fleet::{ClusterSummary, ContextStatus, FleetSummary, NOT_IN_METRICS};
 use crate::model::units::{age, latency, percent, time_between};
@@ -151,7 +150,7 @@ pub fn diagnose(global: &GlobalArgs, args: &DiagnoseArgs) -> Result<Exit> {
         for note in notes {
             warning!("{note}");
         }
-        diagnosis_report(report?)
+        diagnosis_report(&report?)
     })
 }
 
@@ -160,18 +159,23 @@ async fn within<T>(limit: Duration, work: impl Future<Output = Result<T>>) -> Re
     timeout(limit, work).await.map_err(|_| eyre!("timed out after {}", age(limit)))?
 }
 
-fn diagnosis_report(diagnosis: DiagnosisReport<'_>) -> Result<ContextReport> {
-    let worst = diagnosis.findings.first();
+fn diagnosis_report(report: &DiagnosisReport<'_>) -> Result<ContextReport> {
+    let diagnosis = &report.diagnosis;
     let cells = vec![
-        or_dash(worst.map(|f| f.severity.as_str())),
-        diagnosis.findings.len().to_string(),
-        or_dash(diagnosis.snapshot_age.map(age)),
+        or_dash(diagnosis.findings().first().map(|f| f.severity.as_str())),
+        diagnosis.findings().len().to_string(),
+        or_dash(report.snapshot_age.map(age)),
     ];
-    let reason = worst.map_or_else(|| diagnosis.verdict.reason.clone(), Finding::line);
-    let exit = diagnosis.exit();
-    let json = to_raw_value(&diagnosis.json())?;
-    let view = if diagnosis.view.is_from_prometheus { None } else { Some(diagnosis.view) };
-    Ok(ContextReport { exit, verdict: Verdict { reason, ..diagnosis.verdict }, cells, json, view })
+    let json = to_raw_value(&report.json())?;
+    let view =
+        if diagnosis.evidence().is_from_prometheus { None } else { Some(Arc::clone(diagnosis.evidence())) };
+    Ok(ContextReport {
+        exit: report.exit(),
+        verdict: diagnosis.verdict_with_worst_finding(),
+        cells,
+        json,
+        view,
+    })
 }
 
 /// Returns the clusters of Prometheus that no context has shown, and one result with an error if data is
@@ -193,11 +197,11 @@ fn prometheus_results<'a>(
     let views = contexts.iter().filter_map(|context| context.report.as_ref().ok()?.view.as_deref());
     let shown: BTreeSet<_> = views.filter_map(|view| fleet.position_of(view)).collect();
     let mut results = Vec::new();
-    for (position, FleetDiagnosis { cluster, view, findings, summary }) in fleet.diagnoses().enumerate() {
+    for (position, FleetDiagnosis { cluster, diagnosis, summary }) in fleet.diagnoses().enumerate() {
         if shown.contains(&position) {
             continue;
         }
-        let report = diagnosis_report(DiagnosisReport::from_findings(keys, view, summary.verdict, findings));
+        let report = diagnosis_report(&DiagnosisReport::new(keys, diagnosis));
         let source = PrometheusJson {
             url: settings.address(),
             name: Some(cluster.name.clone()),

@@ -15,7 +15,7 @@ use crate::cli::global_args::GlobalArgs;
 use crate::cli::output::{StreamStyle, Table, TextReport, Tone, milliseconds, or_dash};
 use crate::cli::runtime::run_async;
 use crate::config::Settings;
-use crate::diagnose::{Diagnosis, Finding, Sources};
+use crate::diagnose::{Finding, Purpose, verdict_of_failed_reads};
 use crate::etcd::{ConnectionOptions, Dialer, EtcdError};
 use crate::model::cluster::verdict::has_shared_detail;
 use crate::model::units::latency;
@@ -83,10 +83,16 @@ pub async fn fetch(settings: &Settings, access: ConnectionOptions, reach: Reach)
     let mut collector = Collector::once(settings, options, reach).await?;
     collector.warn_if_incomplete();
     collector.follow_lease_path(reach);
-    let members = check_members(&collector.view, &dialer).await;
+    let members = check_members(collector.diagnose(Purpose::Check).evidence(), &dialer).await;
     collector.wait_for_lease_path().await;
-    let Diagnosis { verdict, findings, .. } = collector.diagnose(Sources::default());
-    Ok(Health { verdict, members, view: collector.view, findings })
+    let diagnosis = collector.diagnose(Purpose::Check);
+    let view = Arc::clone(diagnosis.evidence());
+    Ok(Health {
+        verdict: diagnosis.verdict().clone(),
+        members,
+        view,
+        findings: diagnosis.findings().to_vec(),
+    })
 }
 
 /// All members are checked at the same time, because a hung one would delay the others.
@@ -254,14 +260,9 @@ impl Health {
     /// Returns the verdict for the first line if only the reads fail. Its word is that of the exit code.
     fn verdict_of_reads(&self) -> Option<Verdict> {
         let failed: Vec<_> = self.failed_reads().collect();
-        let error = failed.first()?.error.as_ref().map(|e| format!(": {e}")).unwrap_or_default();
-        let reason = if failed.len() == self.members.len() {
-            format!("all reads fail{error}")
-        } else {
-            format!("reads fail on {} of {} members{error}", failed.len(), self.members.len())
-        };
+        let error = failed.first()?.error.as_deref();
         let is_critical = self.status() == PluginStatus::Critical;
-        Some(Verdict::new(if is_critical { VerdictKind::Critical } else { VerdictKind::Warning }, reason))
+        Some(verdict_of_failed_reads(failed.len(), self.members.len(), error, is_critical))
     }
 }
 

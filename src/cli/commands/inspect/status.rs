@@ -14,7 +14,7 @@ use crate::cli::global_args::GlobalArgs;
 use crate::cli::output::{StreamStyle, Table, TextReport, Tone, milliseconds, or_dash};
 use crate::cli::runtime::run_async;
 use crate::config::Settings;
-use crate::diagnose::{Diagnosis, Finding, Sources};
+use crate::diagnose::{Diagnosis, Finding, Purpose};
 use crate::etcd::ConnectionOptions;
 use crate::model::cluster::verdict::tolerated_failures_text;
 use crate::model::units::{latency, percent, thousands};
@@ -82,13 +82,18 @@ pub fn run(global: &GlobalArgs) -> Result<Exit> {
 
 /// Polls a cluster once.
 pub async fn fetch(settings: &Settings, access: ConnectionOptions, reach: Reach) -> Result<StatusReport> {
-    let collector = Collector::once(settings, PollOptions::discover(settings, access).await?, reach).await?;
+    let mut collector =
+        Collector::once(settings, PollOptions::discover(settings, access).await?, reach).await?;
     collector.warn_if_incomplete();
-    let Diagnosis { verdict, findings, .. } = collector.diagnose(Sources::default());
-    Ok(StatusReport { view: collector.view, verdict, findings })
+    Ok(StatusReport::new(&collector.diagnose(Purpose::Check)))
 }
 
 impl StatusReport {
+    fn new(diagnosis: &Diagnosis) -> Self {
+        let view = Arc::clone(diagnosis.evidence());
+        Self { view, verdict: diagnosis.verdict().clone(), findings: diagnosis.findings().to_vec() }
+    }
+
     pub fn exit(&self) -> Exit {
         if is_reachable(&self.view) || self.view.has_peer_quorum() { Exit::Done } else { Exit::Unreachable }
     }
@@ -235,7 +240,8 @@ mod tests {
     use crate::testing::{healthy, with_state};
 
     fn format(view: &ClusterEvidence, width: Option<u16>) -> String {
-        let Diagnosis { verdict, findings, .. } = Diagnoser::once(view, &Sources::default());
+        let StatusReport { verdict, findings, .. } =
+            StatusReport::new(&Diagnoser::once(view, &crate::diagnose::Sources::default()));
         let report = StatusReport { view: Arc::new(view.clone()), verdict, findings };
         let found = Some("found on this host".into());
         format_status("prod", found, &report, width).render(StreamStyle { width, has_color: false })

@@ -129,7 +129,7 @@ async fn read_kept(
     args: &WritersArgs,
 ) -> Result<WriteReport, KeysError> {
     let member = Activity::new("connecting").run(reader.connect()).await?;
-    let size = member.db_size.map(|size| format!(" ({size})")).unwrap_or_default();
+    let size = member.db_size.map_or_default(|size| format!(" ({size})"));
     note!(
         "NOSPACE stops all puts. Reading a snapshot of {}{size} to find the earlier writers; Ctrl-C \
          skips this",

@@ -6,7 +6,7 @@ use color_eyre::Result;
 use itertools::Itertools;
 
 use super::options::LabArgs;
-use crate::diagnose::{Finding, notices};
+use crate::diagnose::Notice;
 use crate::etcd::ConnectionOptions;
 use crate::lab::{LabPrometheus, find_tool};
 use crate::model::Endpoint;
@@ -64,7 +64,12 @@ impl PrometheusOfLab {
     }
 
     /// The dashboard hides the terminal, so a note has the commands.
-    pub(super) fn notice(&self) -> Finding {
-        notices::prometheus_of_lab(self.server.url(), &self.commands[2].1, &self.commands)
+    pub(super) fn notice(&self) -> Notice {
+        let replay = self.commands[2].1.clone();
+        Notice::PrometheusOfLab {
+            url: self.server.url().to_string(),
+            replay,
+            commands: self.commands.to_vec(),
+        }
     }
 }

@@ -132,7 +132,7 @@ fn file_for_round(file: &Path, round: u32) -> PathBuf {
         return file.to_owned();
     }
     let stem = file.file_stem().unwrap_or_default().to_string_lossy();
-    let extension = file.extension().map(|e| format!(".{}", e.to_string_lossy())).unwrap_or_default();
+    let extension = file.extension().map_or_default(|e| format!(".{}", e.to_string_lossy()));
     file.with_file_name(format!("{stem}-{round}{extension}"))
 }
 

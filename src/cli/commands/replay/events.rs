@@ -88,8 +88,8 @@ fn event_json<'a>(timeline: &'a RecordedTimeline, recorded: &RecordedEvent) -> T
     TimelineEventJson {
         row: TimelineRowJson {
             kind: event.kind.into(),
-            member_id: event.member,
-            member: event.member.and_then(|id| timeline.names.get(&id)),
+            member_id: event.member_id(),
+            member: event.member_id().and_then(|id| timeline.names.get(&id)),
             earliest: event.time.earliest,
             latest: event.time.latest,
             severity: event.severity,

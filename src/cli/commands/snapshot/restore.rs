@@ -159,7 +159,7 @@ pub(super) fn run(global: &GlobalArgs, settings: &Settings, args: &MemberRestore
         recovery: RecoveryFlags::default(),
         keeps_revision: args.run.keeps_revision(),
         installation: all.as_ref().unwrap_or(settings).chosen_installation(),
-        connection: all.as_ref().map(|all| all.connection_flags(&all.endpoints.value)).unwrap_or_default(),
+        connection: all.as_ref().map_or_default(|all| all.connection_flags(&all.endpoints.value)),
         peer_check: PeerCheckOptions::new(all.as_ref().unwrap_or(settings)),
     })?;
     if let Some(all) = &all {

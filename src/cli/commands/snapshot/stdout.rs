@@ -24,7 +24,7 @@ use crate::cli::runtime::{
     Deadline, Interruption, deadline_after, run_async, unless_interrupted, wait_for_end,
 };
 use crate::config::Settings;
-use crate::diagnose::Diagnoser;
+use crate::diagnose::{Diagnoser, Sources};
 use crate::host::{HostFiles, describe_needed_token};
 use crate::keys::KeyReader;
 use crate::model::sentence;
@@ -110,7 +110,7 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
         PlanRequest::Snapshot { member, directory: ".".into(), name: None, verify: VerifyLevel::Fast };
     let view = wait_for_leader(&poller, view, member, &args.run).await;
     let view = add_host_evidence(&poller.handle(), view, &request).await;
-    let findings = Diagnoser::findings_for_plan(&view);
+    let findings = Diagnoser::once(&view, &Sources::default()).findings_for_plan();
     let history = read_journal(&view).unwrap_or_default();
     let name = settings.cluster_name(view.cluster_id);
     let input =

@@ -323,7 +323,7 @@ impl PlanDialog {
         mut evidence: PlanInput,
         resumed: Option<PastOperation>,
     ) -> Result<Self, PlanError> {
-        evidence.options = resumed.as_ref().map(|past| past.options.clone()).unwrap_or_default();
+        evidence.options = resumed.as_ref().map_or_default(|past| past.options.clone());
         let mut dialog = Self {
             plan: planner::plan(&request, &evidence)?,
             texts: if resumed.is_none() { text_fields(&request) } else { BTreeMap::new() },

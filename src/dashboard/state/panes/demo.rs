@@ -40,12 +40,13 @@ impl DemoGuide {
             (Some(ActionId::Compact), Some(PlanRequest::Compact(_)))
             | (Some(ActionId::Snapshot), Some(PlanRequest::Snapshot { .. })) => true,
             (Some(ActionId::RollingDefrag), Some(PlanRequest::Defragment(options))) => {
-                options.members.is_empty() || is_defragmented(&shown.view)
+                options.members.is_empty() || is_defragmented(shown.evidence())
             }
             _ => false,
         };
         self.done_steps += usize::from(is_step_done);
-        self.has_stopped_member |= self.action().is_none() && shown.view.has_member_in(MemberState::Refused);
+        self.has_stopped_member |=
+            self.action().is_none() && shown.evidence().has_member_in(MemberState::Refused);
     }
 
     /// Returns whether the finding about free pages must name the same step as the guide.

@@ -73,8 +73,8 @@ impl LogTable {
                 let is_good = past.end == Some(OperationOutcome::Done) || operations.is_running(past);
                 let severity = if is_good { Severity::Note } else { Severity::Warning };
                 let outcome = operations.describe_outcome(past);
-                let text =
-                    sentence!("{}, by {}: {}", &past.title, &past.by, outcome).with_short_names(&shown.view);
+                let text = sentence!("{}, by {}: {}", &past.title, &past.by, outcome)
+                    .with_short_names(shown.evidence());
                 let at = past.ended_at.or(past.at).unwrap_or_default();
                 self.add_own(at, severity, text, LogSubject::Operation(past.plan.clone()));
             }
@@ -86,7 +86,7 @@ impl LogTable {
                 self.add_own(
                     line.at,
                     severity,
-                    line.text.clone().with_short_names(&shown.view),
+                    line.text.clone().with_short_names(shown.evidence()),
                     LogSubject::Step(own.plan.id.clone()),
                 );
             }

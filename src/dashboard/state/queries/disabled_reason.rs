@@ -218,7 +218,7 @@ const fn check_zoom(state: &State) -> Reason {
 
 fn check_show_evidence(state: &State) -> Reason {
     let newest = state.newest();
-    if newest.findings.is_empty() && newest.ended_findings.is_empty() {
+    if newest.findings().is_empty() && newest.diagnosis.just_ended().is_empty() {
         return Some("there is no finding");
     }
     None
@@ -252,7 +252,7 @@ fn check_prune(state: &State) -> Reason {
     if state.session.read_only.is_some() {
         return Some("read-only: removing snapshots is not allowed (--read-only=false allows it)");
     }
-    if state.shown.snapshots.of_cluster(state.shown.view.cluster_id).next().is_none() {
+    if state.shown.snapshots.of_cluster(state.shown.evidence().cluster_id).next().is_none() {
         return Some("there is no snapshot of this cluster to remove");
     }
     None
@@ -270,7 +270,7 @@ fn check_read_sizes(state: &State) -> Reason {
     if state.running_now().is_some() {
         return Some("an operation runs: wait until it has finished");
     }
-    if state.shown.view.member_for_reads().is_none() {
+    if state.shown.evidence().member_for_reads().is_none() {
         return Some("no voter is reachable");
     }
     None
@@ -302,20 +302,20 @@ fn check_change(id: ActionId, state: &State) -> Reason {
     if state.session.read_only.is_some() && id != ActionId::Snapshot {
         return Some("read-only: changes are not allowed (--read-only=false allows them)");
     }
-    if state.shown.view.cluster_id.is_none() {
+    if state.shown.evidence().cluster_id.is_none() {
         return Some("no member has responded yet");
     }
     if state.shown.operations.running().is_some() {
         return Some("another operation runs: one at a time");
     }
     match id {
-        ActionId::Recover if state.newest().view.alarm_members(AlarmKind::NoSpace).is_empty() => {
+        ActionId::Recover if state.newest().evidence().alarm_members(AlarmKind::NoSpace).is_empty() => {
             Some("no NOSPACE alarm is raised")
         }
         ActionId::Resume if state.shown.operations.history.resumable_operation().is_none() => {
             Some("there is no interrupted operation")
         }
-        ActionId::Disarm if state.newest().view.alarms.is_empty() => Some("no alarm is raised"),
+        ActionId::Disarm if state.newest().evidence().alarms.is_empty() => Some("no alarm is raised"),
         _ => None,
     }
 }

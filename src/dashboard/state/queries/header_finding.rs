@@ -44,17 +44,17 @@ pub fn has_deleted_keys(state: &State, operation: &Operation) -> bool {
 /// because any other number can keep the deleted values.
 pub fn offers_full_compaction(state: &State) -> bool {
     let HeaderSubject::OwnOperation(operation) = header_subject(state) else { return false };
-    !operation.is_running() && !state.shown.view.has_no_space() && has_deleted_keys(state, operation)
+    !operation.is_running() && !state.shown.evidence().has_no_space() && has_deleted_keys(state, operation)
 }
 
 /// Returns `None` if all findings are notes.
 pub fn worst_problem(state: &State) -> Option<&Finding> {
-    state.shown.findings.iter().find(|f| f.is_problem() && !is_being_repaired(state, f))
+    state.shown.findings().iter().find(|f| f.is_problem() && !is_being_repaired(state, f))
 }
 
 /// Returns the finding about an interrupted operation that has steps left.
 pub fn interruption(state: &State) -> Option<&Finding> {
-    state.shown.findings.iter().find(|f| f.kind == FindingKind::Interrupted && f.is_problem())
+    state.shown.findings().iter().find(|f| f.kind == FindingKind::Interrupted && f.is_problem())
 }
 
 /// Returns the finding of the header: the worst one, unless the header shows an operation.
@@ -64,7 +64,7 @@ pub fn explained_finding(state: &State) -> Option<&Finding> {
     // The operation of another process cannot go on in an outage, and may have ended unseen.
     if operations.running().is_some()
         || WatchedRun::on_screen(state).is_some()
-        || operations.elsewhere().is_some() && state.shown.view.outage().is_none()
+        || operations.elsewhere().is_some() && state.shown.evidence().outage().is_none()
     {
         return None;
     }
@@ -85,7 +85,9 @@ fn replaces_result(state: &State, finding: &Finding) -> bool {
 /// Returns whether the findings do not know the result of the operation on screen.
 pub fn has_unpolled_operation(state: &State) -> bool {
     let operation = state.shown.operations.on_screen(state.screen);
-    operation.is_some_and(|operation| operation.end.as_ref().is_none_or(|(_, at)| state.shown.view.at <= *at))
+    operation.is_some_and(|operation| {
+        operation.end.as_ref().is_none_or(|(_, at)| state.shown.evidence().at <= *at)
+    })
 }
 
 /// Returns whether a running defragmentation is this finding or its next step. Its progress then says more.

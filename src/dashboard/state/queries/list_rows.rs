@@ -91,7 +91,7 @@ impl<'a, R: ListRow + 'static> ShownRows<'a, R> {
 
 impl State {
     pub fn members(&self) -> ShownRows<'_, MemberView> {
-        let mut members = Vec::from_iter(&self.shown.view.members);
+        let mut members = Vec::from_iter(&self.shown.evidence().members);
         let fitting = match self.screen {
             Screen::Overview => ALWAYS_VISIBLE_MEMBERS,
             Screen::Members | Screen::Load => ALWAYS_VISIBLE_COLUMNS,
@@ -99,7 +99,7 @@ impl State {
         };
         if members.len() > fitting {
             members.sort_by_cached_key(|m| {
-                let severity = worst_problem_of(&self.shown.findings, m).map(|finding| finding.severity);
+                let severity = worst_problem_of(self.shown.findings(), m).map(|finding| finding.severity);
                 let is_unusual = self.signals.unusual_members.contains(&MemberKey::of(m));
                 (m.role != Role::Leader, !m.state.has_problem(), Reverse(severity), !is_unusual)
             });
@@ -117,20 +117,20 @@ impl State {
         if signal.unit != Unit::Boolean {
             return true;
         }
-        let own = self.shown.readings.iter().filter(|r| r.signal.name == signal.name);
+        let own = self.shown.diagnosis.signals().iter().filter(|r| r.signal.name == signal.name);
         own.filter_map(|r| r.value(self.signals.aggregate)).any(|(value, _)| value.number > 0.0)
     }
 
     /// Returns the clients of all members on this host, the busiest first.
     pub(crate) fn clients(&self) -> ShownRows<'_, ClientLoad> {
-        let lists = self.shown.view.members.iter().map(|m| self.shown.view.known_clients(m));
+        let lists = self.shown.evidence().members.iter().map(|m| self.shown.evidence().known_clients(m));
         ShownRows::new(self, ListId::Clients, lists.kmerge_by(|a, b| a.rank() > b.rank()))
     }
 
     /// Returns false without a metadata file, because the cluster is unknown then.
     pub(crate) fn is_of_other_cluster(&self, saved: &SavedSnapshot) -> bool {
         saved.is_of_other_cluster
-            || saved.metadata.as_ref().is_some_and(|m| m.cluster_id != self.shown.view.cluster_id)
+            || saved.metadata.as_ref().is_some_and(|m| m.cluster_id != self.shown.evidence().cluster_id)
     }
 
     /// Snapshots of other clusters come last.
@@ -276,8 +276,8 @@ impl ListRow for Signal {
 
 /// Lets a filter find a row by the full name of its member.
 fn full_name(state: &State, label: &str) -> String {
-    let member = state.shown.view.members.iter().find(|m| m.short_name.as_deref() == Some(label));
-    member.map(MemberView::full_label).unwrap_or_default()
+    let member = state.shown.evidence().members.iter().find(|m| m.short_name.as_deref() == Some(label));
+    member.map_or_default(MemberView::full_label)
 }
 
 impl ListRow for ClientLoad {
@@ -385,7 +385,7 @@ impl ListRow for KeyRow {
     }
 
     fn clipboard_text(&self) -> String {
-        self.group.as_ref().map(KeyGroup::shell_quoted).unwrap_or_default()
+        self.group.as_ref().map_or_default(KeyGroup::shell_quoted)
     }
 
     fn sort_value(&self, _: &State, column: SortColumn) -> SortValue {

@@ -7,7 +7,7 @@ use crate::ops::progress::OperationProgress;
 
 impl Observation {
     pub(crate) fn progress_of(&self, operation: &Operation) -> OperationProgress {
-        OperationProgress::new(operation, Some(&self.view), self.data_time)
+        OperationProgress::new(operation, Some(self.evidence()), self.data_time)
     }
 }
 
@@ -17,7 +17,8 @@ pub fn shown_defragmentations(state: &State) -> Option<OperationProgress> {
     let operations = &state.shown.operations;
     if operations.running().is_none()
         && let Some(other) = operations.elsewhere()
-        && let Some(progress) = OperationProgress::of_other(&other, &state.shown.view, state.shown.data_time)
+        && let Some(progress) =
+            OperationProgress::of_other(&other, state.shown.evidence(), state.shown.data_time)
     {
         return Some(progress);
     }

@@ -18,7 +18,7 @@ impl PaletteEntry {
     pub fn name(&self, state: &State) -> String {
         match self {
             Self::Action(action) => action.name.to_owned(),
-            Self::Member(index) => state.shown.view.members[*index].label(),
+            Self::Member(index) => state.shown.evidence().members[*index].label(),
             Self::Time(_, typed) => typed.clone(),
         }
     }
@@ -44,7 +44,7 @@ pub fn matches(state: &State, typed: &str) -> Vec<PaletteEntry> {
     let actions = ACTIONS.iter().filter_map(|a| Some((match_action(a, &words)?, PaletteEntry::Action(a))));
     let mut found = Vec::new();
     if !typed.is_empty() && state.mode.is_single_cluster() {
-        for (i, m) in state.shown.view.members.iter().enumerate() {
+        for (i, m) in state.shown.evidence().members.iter().enumerate() {
             let labels = [m.full_label().to_lowercase(), m.label().to_lowercase()];
             if labels.iter().any(|label| label.contains(&typed)) {
                 let kind = if labels.contains(&typed) {

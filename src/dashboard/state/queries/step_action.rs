@@ -23,7 +23,7 @@ impl State {
         {
             return harmless!("wait until the operation has finished");
         }
-        let view = &self.shown.view;
+        let view = self.shown.evidence();
         let mut members = view
             .members
             .iter()
@@ -77,7 +77,8 @@ impl State {
     /// Returns the findings of the window that explains them, in its order.
     pub fn listed_findings(&self) -> Vec<&Finding> {
         let opened = self.charts.evidence.as_ref().map(|shown| &shown.finding.key);
-        let mut findings: Vec<_> = self.shown.findings.iter().chain(&self.shown.ended_findings).collect();
+        let mut findings: Vec<_> =
+            self.shown.findings().iter().chain(self.shown.diagnosis.just_ended()).collect();
         findings.retain(|f| self.screen != Screen::Keys || f.is_about_keys() || Some(&f.key) == opened);
         findings.sort_by_key(|f| (Some(&f.key) != opened, f.can_wait));
         findings
@@ -108,7 +109,7 @@ impl State {
 
     /// Returns the member that a command with this argument reaches.
     pub(in crate::dashboard::state) fn member_with_argument(&self, argument: &str) -> Option<&MemberView> {
-        self.shown.view.members.iter().find(|m| m.listed && m.argument() == argument)
+        self.shown.evidence().members.iter().find(|m| m.listed && m.argument() == argument)
     }
 
     /// Returns whether the cursor is on a member that the user has selected instead of the advised one.

@@ -37,7 +37,7 @@ pub struct WatchedRun {
 impl WatchedRun {
     /// Returns the newest run, unless it is old, its stalls are too short to notice, or etcdtop has defragmented since.
     pub fn find(observation: &Observation) -> Option<Self> {
-        let view = &observation.view;
+        let view = observation.evidence();
         let mut steps = Vec::<Defragmentation>::new();
         let mut started_at = view.at;
         for known in observation.defragmentations.iter().rev().filter(|known| known.is_dated()) {
@@ -74,7 +74,7 @@ impl WatchedRun {
         if operations.on_screen(state.screen).is_some() || operations.elsewhere().is_some() {
             return None;
         }
-        let mut critical = state.shown.findings.iter().filter(|f| f.severity == Severity::Critical);
+        let mut critical = state.shown.findings().iter().filter(|f| f.severity == Severity::Critical);
         if critical.any(|f| f.kind != FindingKind::Defragmentation) {
             return None;
         }
@@ -87,7 +87,12 @@ impl WatchedRun {
     }
 
     pub fn progress(&self, observation: &Observation) -> OperationProgress {
-        OperationProgress::of_watched(&self.steps, self.finished_at, &observation.view, observation.data_time)
+        OperationProgress::of_watched(
+            &self.steps,
+            self.finished_at,
+            observation.evidence(),
+            observation.data_time,
+        )
     }
 
     /// Returns the address of the tool, if a log has it.

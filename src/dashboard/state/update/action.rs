@@ -131,7 +131,7 @@ fn back(state: &mut State) {
         // The user has read the result. The Log screen still shows it.
         state.shown.operations.follow_up.is_read = true;
     } else if WatchedRun::on_screen(state).is_some_and(|run| run.finished_at.is_some()) {
-        state.shown.operations.run_closed_at = Some(state.shown.view.at);
+        state.shown.operations.run_closed_at = Some(state.shown.evidence().at);
     } else if !state.filter().is_empty() {
         list::clear_filter(state);
     } else if state.screen == Screen::Overview && state.session.fleet_access == FleetAccess::OpenedFromFleet {

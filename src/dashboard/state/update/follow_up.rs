@@ -21,7 +21,7 @@ pub(super) fn on_end(state: &mut State) {
 }
 
 fn critical_findings(state: &State) -> impl Iterator<Item = &Finding> {
-    state.shown.findings.iter().flat_map(Finding::parts).filter(|f| f.severity == Severity::Critical)
+    state.shown.findings().iter().flat_map(Finding::parts).filter(|f| f.severity == Severity::Critical)
 }
 
 /// A failure is new for each member. Any other finding is new only once for its rule.
@@ -45,14 +45,14 @@ pub(super) fn on_view(state: &mut State) {
         follow_up.known_findings.retain(|key| critical.contains(key));
     }
     // A replay and read-only mode get the plan too, because it explains the steps.
-    let needs_recovery = !is_running && state.shown.verdict.kind == VerdictKind::ReadOnly;
+    let needs_recovery = !is_running && state.shown.verdict().kind == VerdictKind::ReadOnly;
     let plan = if needs_recovery { recovery_plan(state) } else { None };
     state.shown.operations.follow_up.recovery_plan = plan.map(Box::new);
 }
 
 fn has_old_result(state: &State) -> bool {
     let end = state.shown.operations.operation.as_ref().and_then(|operation| operation.end.as_ref());
-    end.is_some_and(|(_, at)| time_between(*at, state.shown.view.at) >= RESULT_TIME)
+    end.is_some_and(|(_, at)| time_between(*at, state.shown.evidence().at) >= RESULT_TIME)
 }
 
 /// Returns whether the last operation was a recovery that has succeeded, and NOSPACE is back.
@@ -64,7 +64,7 @@ fn has_failed_recovery(state: &State) -> bool {
         return false;
     };
     own.plan.has_step(StepKind::Disarm)
-        && state.shown.history().time_since_failed_recovery(&state.shown.view).is_some()
+        && state.shown.history().time_since_failed_recovery(state.shown.evidence()).is_some()
 }
 
 /// Returns whether another tool has started to defragment since our last operation has succeeded.

@@ -209,7 +209,7 @@ fn run(state: &mut State, entry: &PaletteEntry) {
     match entry {
         PaletteEntry::Action(action) => perform(state, action.id),
         PaletteEntry::Member(index) => {
-            if let Some(key) = state.shown.view.members[*index].key() {
+            if let Some(key) = state.shown.evidence().members[*index].key() {
                 list::select_member(state, key);
             }
             navigation::open_member(state);

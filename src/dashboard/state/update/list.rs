@@ -34,7 +34,7 @@ pub(super) fn select_by(state: &mut State, list: ListId, rows: i16) -> bool {
 
 /// Keeps the selection on the member that was selected before a new view, and says so if that member is gone.
 pub(super) fn follow_member(state: &mut State, id: MemberId, name: &str) {
-    let is_gone = state.shown.view.member(id).is_none();
+    let is_gone = state.shown.evidence().member(id).is_none();
     if is_gone || is_other_selected(state, id) {
         state.lists.selected.insert(ListId::Members, RowKey::Member(id));
     }
@@ -69,7 +69,7 @@ pub(super) fn select_important_member(state: &mut State) {
     if state.mode.can_return_to_live() {
         return;
     }
-    let findings = state.shown.findings.iter().flat_map(Finding::parts);
+    let findings = state.shown.findings().iter().flat_map(Finding::parts);
     let critical = findings.filter(|f| f.severity == Severity::Critical);
     let failing: Vec<_> = critical.filter_map(|f| f.key.member).collect();
     let before = std::mem::replace(&mut state.lists.failing_members, failing.clone());

@@ -52,7 +52,7 @@ pub(super) fn show(state: &mut State, screen: Screen) {
 
 /// The Host screen has most to show for a member of this host.
 fn select_local_member(state: &mut State) {
-    let view = &state.shown.view;
+    let view = state.shown.evidence();
     let mut members = state.members().selected().into_iter().chain(&view.members);
     if let Some(key) = members.find(|m| view.is_local(m)).and_then(ListRow::key) {
         list::select_member(state, key);
@@ -70,7 +70,7 @@ pub(super) fn update_rows(state: &mut State) {
         && !state.lists.selected.contains_key(&ListId::Signals)
     {
         // Once the user has selected a row, the order stays.
-        state.signals.sort(&state.shown.readings);
+        state.signals.sort(state.shown.diagnosis.signals());
     }
 }
 
@@ -134,7 +134,7 @@ pub(super) fn next_member(state: &mut State) {
     if state.screen == Screen::Internals
         && let Some(id) = list::selected_member(state)
     {
-        state.show_message(format!("{} is selected", state.shown.view.name_of(id)));
+        state.show_message(format!("{} is selected", state.shown.evidence().name_of(id)));
     }
 }
 
@@ -265,10 +265,10 @@ fn show_evidence_of(state: &mut State, selected: Option<&FindingKey>) {
 /// Returns the current findings, and then the ended ones.
 fn findings_with_start(state: &State) -> Vec<(Finding, Option<Timestamp>)> {
     let mut all = Vec::new();
-    for finding in &state.shown.findings {
-        all.push((finding.clone(), state.shown.findings_since.get(&finding.key).copied()));
+    for finding in state.shown.findings() {
+        all.push((finding.clone(), state.shown.diagnosis.starts().get(&finding.key).copied()));
     }
-    for ended in &state.shown.ended_findings {
+    for ended in state.shown.diagnosis.just_ended() {
         if all.iter().all(|(f, _)| f.key != ended.key) {
             all.push((ended.clone(), ended.since));
         }
@@ -277,7 +277,7 @@ fn findings_with_start(state: &State) -> Vec<(Finding, Option<Timestamp>)> {
 }
 
 fn member_to_select<'a>(state: &'a State, finding: &Finding) -> Option<&'a MemberView> {
-    let view = &state.shown.view;
+    let view = state.shown.evidence();
     let mut members = finding.members.iter().filter_map(|key| key.find(view));
     // Only a member of this host has consumers to show.
     if let Some(member) = members.find(|m| !finding.needs_usage() || view.is_local(m)) {
@@ -319,7 +319,7 @@ fn open_pane(state: &mut State, finding: &Finding) {
 
 /// Returns the last line of the member that has the cause of the finding, or an unknown fatal error.
 fn logged_line(state: &State, finding: &Finding) -> Option<RowKey> {
-    let member = finding.members.first()?.find(&state.shown.view)?.label();
+    let member = finding.members.first()?.find(state.shown.evidence())?.label();
     let mut own = state.log.rows.iter().rev().filter(|row| row.source == member).peekable();
     if let Some(fatal) = own.next_if(|row| row.severity == Severity::Critical) {
         return fatal.key();
@@ -335,7 +335,7 @@ fn fullest_member(state: &State, pane: Pane) -> Option<&MemberView> {
         Pane::Sizes(_) => SortColumn::Reclaimable,
         _ => return None,
     };
-    state.shown.view.members.iter().min_by_key(|m| m.sort_value(state, column))
+    state.shown.evidence().members.iter().min_by_key(|m| m.sort_value(state, column))
 }
 
 /// Returns to the current time, and to the screen before [`show_evidence`].

@@ -93,7 +93,7 @@ pub(super) fn on_event(state: &mut State, event: OperationEvent) {
     }
     let Some((end, _)) = operation.end.clone() else { return };
     let line = sentence!("{}: {}", &operation.plan.title, end.describe())
-        .with_short_names(&state.shown.view)
+        .with_short_names(state.shown.diagnosis.evidence())
         .to_string();
     let loss = operation.held_snapshot().map(|held| held.loss);
     let took = state.shown.data_time.duration_since(operation.started_at());

@@ -16,7 +16,7 @@ use crate::ops::plan::planner::PlanInput;
 use crate::ops::plan::{DefragOptions, KeepRevisions, PlanRequest, VerifyLevel};
 
 pub(super) fn open(state: &mut State, id: ActionId) {
-    let view = &state.newest().view;
+    let view = state.newest().evidence();
     let request = match id {
         ActionId::Compact if offers_full_compaction(state) => PlanRequest::Compact(KeepRevisions::Last(0)),
         ActionId::Compact => PlanRequest::Compact(KeepRevisions::Last(view.revisions_to_keep())),
@@ -38,7 +38,7 @@ pub(super) fn open(state: &mut State, id: ActionId) {
 pub(super) fn open_member_menu(state: &mut State) {
     let member = super::list::selected_member(state);
     let menu = match member {
-        Some(id) => MemberMenu { member, name: state.newest().view.name_of(id), chosen: 0 },
+        Some(id) => MemberMenu { member, name: state.newest().evidence().name_of(id), chosen: 0 },
         // The last entry adds a member.
         None => MemberMenu { member, name: "the members".into(), chosen: member_menu::ENTRIES.len() - 1 },
     };
@@ -46,7 +46,7 @@ pub(super) fn open_member_menu(state: &mut State) {
 }
 
 pub(super) fn open_for_member(state: &mut State, id: ActionId, member: Option<MemberId>) {
-    match member_menu::request(&state.newest().view, id, member) {
+    match member_menu::request(state.newest().evidence(), id, member) {
         Ok(request) => open_request(state, request, None),
         Err(reason) => state.show_error(reason),
     }
@@ -57,7 +57,7 @@ fn resume(state: &mut State) {
     let (Some(interrupted), None) = (history.resumable_operation(), history.running_elsewhere()) else {
         return state.show_error("there is no interrupted operation");
     };
-    match history.remaining_request(interrupted, &state.newest().view) {
+    match history.remaining_request(interrupted, state.newest().evidence()) {
         Ok(request) => open_request(state, request, Some(interrupted.clone())),
         Err(reason) if interrupted.request.is_none() => state.show_error(reason.to_string()),
         Err(reason) => state.show_message(format!("nothing left to resume: {reason}")),
@@ -87,9 +87,9 @@ fn guard_against_accident(state: &mut State) {
 /// Lets an open dialog follow the cluster until its checks have cleared.
 pub(super) fn plan_again(state: &mut State) {
     let Some(Overlay::Plan(dialog)) = &state.overlay else { return };
-    let Observation { view, operations, .. } = state.newest();
+    let Observation { diagnosis, operations, .. } = state.newest();
     let resumable = operations.history.resumable_operation().map(|past| &past.plan);
-    if !dialog.can_update(view, &operations.probes)
+    if !dialog.can_update(diagnosis.evidence(), &operations.probes)
         || dialog.resumed.as_ref().is_some_and(|past| Some(&past.plan) != resumable)
     {
         return;
@@ -133,13 +133,13 @@ pub(super) fn resume_obstacle(
 
 /// A plan is made from the newest observation, never from an earlier time on screen.
 fn evidence(state: &State) -> PlanInput {
-    let Observation { view, operations, snapshots, hashes, findings, ended_findings, diagnoser, .. } =
-        state.newest();
+    let Observation { diagnosis, operations, snapshots, hashes, diagnoser, .. } = state.newest();
+    let view = diagnosis.evidence();
     let input = PlanInput {
         view: view.clone(),
         probes: operations.probes.clone(),
-        findings: findings.iter().chain(ended_findings).cloned().chain(diagnoser.hidden_findings()).collect(),
-        defragmentations: diagnoser.history.defragmentations.clone(),
+        findings: diagnosis.findings_for_plan().into_iter().chain(diagnoser.hidden_findings()).collect(),
+        defragmentations: diagnoser.history().defragmentations.clone(),
         defrag_delay: state.session.demo.and_then(|guide| guide.defrag_delay),
         cluster_name: state.session.cluster_name(view.cluster_id),
         endpoints: state.session.endpoints.clone(),

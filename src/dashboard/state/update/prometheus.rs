@@ -5,7 +5,7 @@ use super::fleet;
 use crate::dashboard::state::message::{PastObservation, PrometheusEvent};
 use crate::dashboard::state::panes::fleet::PrometheusStatus;
 use crate::dashboard::state::{DashboardMode, Effect, State};
-use crate::diagnose::{RuleId, notices};
+use crate::diagnose::Notice;
 use crate::model::Severity;
 use crate::model::cluster::event::EventKind;
 
@@ -19,7 +19,7 @@ pub(super) fn on_event(state: &mut State, event: PrometheusEvent) {
                 fleet.prometheus = Some(PrometheusStatus::Failed(line));
                 return;
             }
-            if !state.session.notices.contains(&notices::prometheus(&line)) {
+            if !state.session.notices.contains(&Notice::Prometheus(line.clone())) {
                 state.announce(Severity::Warning, EventKind::Finding, line.clone());
             }
             set_notices(state, &[line]);
@@ -37,10 +37,9 @@ pub(super) fn on_event(state: &mut State, event: PrometheusEvent) {
 }
 
 fn set_notices(state: &mut State, lines: &[String]) {
-    for findings in [&mut state.session.notices, &mut state.shown.findings] {
-        findings.retain(|finding| finding.key.rule != RuleId::Prometheus);
-        findings.extend(lines.iter().map(|line| notices::prometheus(line)));
-    }
+    state.session.notices.retain(|notice| !matches!(notice, Notice::Prometheus(_)));
+    state.session.notices.extend(lines.iter().cloned().map(Notice::Prometheus));
+    state.renew_notices();
 }
 
 fn on_past(state: &mut State, past: PastObservation) {
@@ -58,11 +57,8 @@ fn on_past(state: &mut State, past: PastObservation) {
     for event in events.into_iter().rev().take(MAX_PAST_EVENTS) {
         shown.events.push_front(event);
     }
-    shown.diagnoser.history.past = Some(history);
-    shown.past_findings = Some((end, findings_since));
-    let starts =
-        shown.findings_since.iter().map(|(key, since)| (key.clone(), shown.start_of_finding(key, *since)));
-    shown.findings_since = starts.collect();
+    shown.diagnoser.set_past(Some(history));
+    shown.diagnoser.set_past_starts(end, findings_since);
     if let Some(line) = summary {
         shown.add_event(Severity::Note, EventKind::Finding, line);
     }
@@ -77,8 +73,8 @@ mod tests {
     use super::*;
     use crate::dashboard::state::update::tests::state_with;
     use crate::dashboard::state::{Key, Message, update};
-    use crate::diagnose::FindingKey;
     use crate::diagnose::history::past::PastHistory;
+    use crate::diagnose::{FindingKey, RuleId};
     use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView};
     use crate::recording::RecordingEntry;
     use crate::testing::{healthy, test_time, with_state, with_time};
@@ -110,7 +106,7 @@ mod tests {
         update(&mut state, Message::Prometheus(PrometheusEvent::Past(Box::new(past))));
         assert_eq!(state.mode.replay().unwrap().start(), start);
         show(&mut state, later(with_state(healthy(3), 1, MemberState::Hung, "accepts TCP")));
-        assert_eq!(state.newest().findings_since[&key], start);
+        assert_eq!(state.newest().diagnosis.starts()[&key], start);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo};
 use crate::dashboard::state::message::{RecordingEvent, SnapshotTask};
 use crate::dashboard::state::panes::replay::{Replay, ReplayMarker};
 use crate::dashboard::state::{ActionId, DashboardMode, Effect, Keymap, Observation, State};
-use crate::diagnose::notices;
+use crate::diagnose::Notice;
 use crate::model::cluster::event::EventKind;
 use crate::model::keys::{KeyGroup, KeyReport};
 use crate::model::units::{quantity, time_between};
@@ -57,9 +57,9 @@ pub(crate) fn apply_settings(state: &mut State, meta: &RecordingMeta, lines: Vec
     for line in &meta.notices {
         state.add_notice(line);
     }
-    let notice = if meta.prometheus.is_some() { notices::prometheus } else { notices::damaged_recording };
-    state.session.notices.extend(lines.into_iter().map(|line| notice(&line)));
-    state.shown.findings.clone_from(&state.session.notices);
+    let notice = if meta.prometheus.is_some() { Notice::Prometheus } else { Notice::DamagedRecording };
+    state.session.notices.extend(lines.into_iter().map(notice));
+    state.renew_notices();
 }
 
 /// Returns the state at the start of the last hour of a live cluster, or of a part of its past.
@@ -70,15 +70,15 @@ pub(crate) fn start_of_last_hour(state: &State, recording: &Recording) -> State 
     let mut start =
         new_state(meta, recording.start_time(), Vec::new(), state.display.style, (*state.keymap).clone());
     if meta.prometheus.is_some() {
-        start.shown.diagnoser.history.past.clone_from(&live.history().past);
+        start.shown.diagnoser.set_past(live.history().past.clone());
         return start;
     }
     let mut cursor = Cursor::default();
     let mut entries = std::iter::from_fn(|| cursor.next(recording));
     if let Some((at, view_at)) = entries.find_map(|(record, entry)| Some((record.at, entry.at()?))) {
         start.shown.clock_ahead = view_at.duration_since(at);
-        start.shown.diagnoser.history =
-            live.history().before(view_at, live.clock_ahead - start.shown.clock_ahead);
+        let history = live.history().before(view_at, live.clock_ahead - start.shown.clock_ahead);
+        start.shown.diagnoser.set_history(history);
     }
     start
 }
@@ -103,8 +103,8 @@ pub(crate) fn finish_seek(state: &mut State, found: Observation, at: Duration, c
 /// Returns the last hour of a live cluster, at the time on screen.
 fn last_hour(state: &State) -> Replay {
     let live = state.newest();
-    let clock = state.shown.recorded_time(state.shown.view.at);
-    let end = live.recorded_time(live.view.at);
+    let clock = state.shown.recorded_time(state.shown.evidence().at);
+    let end = live.recorded_time(live.evidence().at);
     // Prometheus also has the time between its past and the last hour.
     let history = live.history();
     let span = if history.past.is_some() { history.chart_span() } else { history.span().min(recent::SPAN) };
@@ -124,7 +124,7 @@ fn extend(replay: &mut Replay, live: &Observation) {
         *position += earlier;
     }
     let start = replay.start();
-    replay.length = position_after(start, live.recorded_time(live.view.at)).unwrap_or_default();
+    replay.length = position_after(start, live.recorded_time(live.evidence().at)).unwrap_or_default();
     replay.marks.clear();
     for (time, event) in live.recorded_events() {
         if let Some(at) = position_after(start, time) {
@@ -259,8 +259,8 @@ pub(crate) fn initial_entries(newest: &Observation) -> Vec<RecordingEntry> {
     entries.extend(newest.coach.clone().map(RecordingEntry::Coach));
     entries.extend(newest.operations.operation.clone().map(|o| RecordingEntry::Started(Box::new(o))));
     entries.extend(newest.hashes.clone().map(|h| RecordingEntry::Compared(Ok(h))));
-    if newest.view.member_count() > 0 || newest.view.has_ever_responded() {
-        entries.push(RecordingEntry::View(Arc::clone(&newest.view)));
+    if newest.evidence().member_count() > 0 || newest.evidence().has_ever_responded() {
+        entries.push(RecordingEntry::View(Arc::clone(newest.evidence())));
     }
     entries
 }
@@ -390,11 +390,9 @@ pub(super) fn on_recording_event(state: &mut State, event: RecordingEvent) {
         RecordingEvent::Failed(path, reason) => {
             state.recording = None;
             let line = format!("the recording ended: {} cannot be written: {reason}", path.display());
-            let notice = notices::failed_recording(&line);
-            for findings in [&mut state.session.notices, &mut state.shown.findings] {
-                findings.retain(|n| n.key != notice.key);
-                findings.push(notice.clone());
-            }
+            state.session.notices.retain(|notice| !matches!(notice, Notice::FailedRecording(_)));
+            state.session.notices.push(Notice::FailedRecording(line.clone()));
+            state.renew_notices();
             state.announce(Severity::Warning, EventKind::Operation, line);
         }
     }

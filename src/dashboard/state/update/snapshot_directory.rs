@@ -40,7 +40,7 @@ pub(super) fn verify(state: &mut State, file: Option<PathBuf>) {
 
 pub(super) fn prune(state: &mut State) {
     let mut snapshots: Vec<_> =
-        state.shown.snapshots.of_cluster(state.shown.view.cluster_id).cloned().collect();
+        state.shown.snapshots.of_cluster(state.shown.evidence().cluster_id).cloned().collect();
     for saved in &mut snapshots {
         // A new result wins over the one in the metadata file.
         if let Some(damage) =
@@ -50,7 +50,7 @@ pub(super) fn prune(state: &mut State) {
             saved.is_damaged = true;
         }
     }
-    let view = &state.shown.view;
+    let view = state.shown.evidence();
     let Some(cluster) = view.cluster_id else { return };
     let name = confirmation_name(view, cluster, &state.session.cluster_name(view.cluster_id));
     state.overlay = Some(Overlay::Prune(Box::new(PruneDialog::new(snapshots, state.shown.data_time, name))));

@@ -99,7 +99,7 @@ fn step_for_a_dead_member_opens_the_menu_only_in_a_lab() {
         s.session.lab = is_lab;
         let view = with_state(healthy(3), 1, MemberState::Refused, "nothing listens");
         update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
-        assert_eq!(action_of(&s.shown.findings[0].next), action, "{:#?}", s.shown.findings);
+        assert_eq!(action_of(&s.shown.findings()[0].next), action, "{:#?}", s.shown.findings());
     }
 }
 
@@ -163,7 +163,7 @@ fn paused_display_does_not_change_and_events_are_still_collected() {
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(down.clone()))));
     assert!(matches!(s.mode, DashboardMode::Paused { .. }));
     assert_eq!(s.new_event_count(), 2, "the verdict and the member");
-    assert_eq!(s.shown.view.members[1].state, MemberState::Ok);
+    assert_eq!(s.shown.evidence().members[1].state, MemberState::Ok);
     let known = s.newest().events.clone();
     assert!(known.iter().any(|e| e.line.contains("m2 refuses connections")), "{known:?}");
     press(&mut s, "4");
@@ -176,7 +176,7 @@ fn paused_display_does_not_change_and_events_are_still_collected() {
     let known = &s.newest().events;
     assert_eq!(known.iter().filter(|e| e.line.contains("m2 refuses connections")).count(), 1);
     press(&mut s, "p");
-    assert_eq!(s.shown.view.members[1].state, MemberState::Refused);
+    assert_eq!(s.shown.evidence().members[1].state, MemberState::Refused);
 }
 
 #[test]
@@ -260,16 +260,16 @@ fn small_ping_changes_are_not_drawn() {
         }
     };
     feed(&mut s, 9, 1_200);
-    let shown = s.shown.ping(&s.shown.view.members[0]);
+    let shown = s.shown.ping(&s.shown.evidence().members[0]);
     feed(&mut s, 9, 1_400);
-    assert_eq!(s.shown.ping(&s.shown.view.members[0]), shown, "noise");
+    assert_eq!(s.shown.ping(&s.shown.evidence().members[0]), shown, "noise");
     feed(&mut s, 2, 40_000);
-    assert_eq!(s.shown.ping(&s.shown.view.members[0]), shown, "two slow answers");
+    assert_eq!(s.shown.ping(&s.shown.evidence().members[0]), shown, "two slow answers");
     feed(&mut s, 9, 40_000);
-    assert_eq!(s.shown.ping(&s.shown.view.members[0]), Some(Duration::from_millis(40)), "news");
+    assert_eq!(s.shown.ping(&s.shown.evidence().members[0]), Some(Duration::from_millis(40)), "news");
     feed(&mut s, 9, 300);
     assert_eq!(
-        s.shown.ping(&s.shown.view.members[0]),
+        s.shown.ping(&s.shown.evidence().members[0]),
         Some(Duration::from_micros(300)),
         "and back, however small"
     );
@@ -313,7 +313,7 @@ fn finding_that_changes_the_verdict_is_one_event() {
         update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view.clone()))));
     }
     let of_lag = s.shown.events.iter().filter(|e| e.line.contains("lag"));
-    let events: Vec<_> = of_lag.map(|e| (e.line.to_string(), e.member, e.severity.as_str())).collect();
+    let events: Vec<_> = of_lag.map(|e| (e.line.to_string(), e.member_id(), e.severity.as_str())).collect();
     assert_eq!(
         events,
         [("CRITICAL: the lag is 50,000 entries on m2".into(), view.members[1].id, "critical")]

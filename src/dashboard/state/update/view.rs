@@ -1,21 +1,22 @@
-//! Handles a new cluster view: values, findings, verdict and timeline events.
-
-pub(super) mod interrupted;
+//! Handles what the diagnoser must know: a poll, the journal, a hash check, a notice, and a change of the clock.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::SignedDuration;
 
+use super::plan_dialog::resume_obstacle;
 use super::{follow_up, list};
 use crate::dashboard::state::State;
-use crate::diagnose::{self, Diagnosis, Finding, LatestSnapshot, Sources, notices};
+use crate::diagnose::history::forecast::time_to_quota;
+use crate::diagnose::{Input, Interruption, LatestSnapshot, Purpose, Resumption, Sources};
 use crate::model::cluster::event::EventKind;
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
 use crate::model::units::age;
-use crate::model::{ClusterEvidence, Event, Severity, sentence};
+use crate::model::{ClusterEvidence, Severity, sentence};
 use crate::ops::KnownSnapshot;
-use crate::ops::journal::evidence::operation_evidence;
+use crate::ops::journal::evidence::{find_interruption, operation_evidence};
+use crate::ops::journal::history::OperationHistory;
 
 pub(super) const MAX_EVENTS: usize = 1_000;
 
@@ -25,103 +26,115 @@ pub(super) fn on_clock_set(state: &mut State, by: SignedDuration) {
     // Otherwise the message would stay until the old time is reached again.
     state.toasts.current = None;
     state.shown.diagnoser.set_clock(by);
+    state.renew_notices();
     // The age of these values is not known any more.
     state.shown.keys.writes = None;
     state.shown.keys.sizes = None;
-    for since in state.shown.findings_since.values_mut() {
-        *since = since.checked_add(by).unwrap_or(*since);
-    }
     if let Some(operation) = &mut state.shown.operations.operation {
         operation.set_clock(by);
     }
     let direction = if by.is_positive() { "ahead" } else { "back" };
     let line = sentence!("the clock of this host was set {} {direction}", age(by.unsigned_abs()));
-    let at = state.shown.data_time;
-    add_event(state, Event::new(at, Severity::Note, EventKind::Clock(by), None, line));
+    state.shown.add_event(Severity::Note, EventKind::Clock(by), line);
 }
 
-pub(super) fn on_view(state: &mut State, mut evidence: Arc<ClusterEvidence>) {
-    if !evidence.is_shortened() {
-        Arc::make_mut(&mut evidence).shorten_names();
-    }
+pub(super) fn on_view(state: &mut State, evidence: Arc<ClusterEvidence>) {
     state.shown.data_time = evidence.at;
+    state.shown.display_time = evidence.at;
     if !state.mode.is_replay() {
         state.set_wall_time(evidence.at);
     }
-    let evidence = state.shown.history().correct_since(evidence);
-    let known = &state.shown.operations;
-    let other = known.elsewhere();
-    let before = &state.shown.view;
-    let operations =
-        operation_evidence(&known.history, other.as_ref(), known.operation.as_ref(), &evidence, before.at);
-    let evidence = state.shown.diagnoser.add_operations(&operations, before, evidence);
-    state.shown.display_time = evidence.at;
-
     state.shown.track_largest_db(&evidence);
     state.shown.number_members(&evidence);
+    let selected = state.members().selected().and_then(|m| Some((m.id?, m.label())));
+    observe(state, evidence);
 
-    let diagnosis = diagnose_view(state, &evidence);
-    state.shown.ended_findings = diagnosis.just_ended(evidence.at);
-    state.shown.defragmentations = state.shown.history().defragmentations.list(&evidence);
-    state.shown.time_to_quota = diagnose::history::forecast::time_to_quota(&evidence, state.shown.history());
-    // The first view after a gap shows what has changed during the gap.
-    let before = state.shown.before_gap.take().unwrap_or_else(|| Arc::clone(&state.shown.view));
-    state.shown.before_gap = if evidence.is_gap() { Some(Arc::clone(&before)) } else { None };
-    let old = (&*before, &state.shown.verdict, state.shown.findings.as_slice());
-    for event in state.shown.diagnoser.take_events(old, &evidence, &diagnosis) {
-        add_event(state, event);
-    }
-    let Diagnosis { verdict, findings, signals, .. } = diagnosis;
-    state.shown.readings = signals;
-    for id in evidence.members.iter().filter_map(|m| m.id) {
-        if let Some(ping) = state.shown.history().ping(id) {
-            let shown = state.shown.pings.entry(id).or_insert(ping);
-            *shown = if has_moved(*shown, ping) { ping } else { *shown };
+    let shown = &mut state.shown;
+    shown.defragmentations = shown.history().defragmentations.list(shown.evidence());
+    shown.time_to_quota = time_to_quota(shown.evidence(), shown.history());
+    shown.events.extend(shown.diagnosis.events().iter().cloned());
+    let dropped = shown.events.drain(..shown.events.len().saturating_sub(MAX_EVENTS)).count();
+    shown.past_event_count = shown.past_event_count.saturating_sub(dropped);
+    for id in shown.diagnosis.evidence().members.iter().filter_map(|m| m.id) {
+        if let Some(ping) = shown.diagnoser.history().ping(id) {
+            let old = shown.pings.entry(id).or_insert(ping);
+            *old = if has_moved(*old, ping) { ping } else { *old };
         }
     }
-    let selected = state.members().selected().and_then(|m| Some((m.id?, m.label())));
-    state.shown.view = evidence;
     if let Some((id, name)) = selected {
         list::follow_member(state, id, &name);
     }
-    // Notes come after all other findings.
-    state.shown.findings = findings;
-    state.shown.findings.extend(state.session.notices.iter().cloned());
-    state.shown.findings.extend(state.shown.view.hung_mounts.iter().map(notices::hung_mount));
-    interrupted::update_finding(state);
-    let known = std::mem::take(&mut state.shown.findings_since);
-    for Finding { key, .. } in &state.shown.findings {
-        let since = known.get(key).copied();
-        let since = since.unwrap_or_else(|| state.shown.start_of_finding(key, state.shown.display_time));
-        state.shown.findings_since.insert(key.clone(), since);
-    }
-    state.shown.verdict = verdict;
+    update_interruption(state);
     follow_up::on_view(state);
 }
 
-fn diagnose_view(state: &mut State, evidence: &ClusterEvidence) -> Diagnosis {
-    let snapshot = known_snapshot(state, evidence);
+fn observe(state: &mut State, evidence: Arc<ClusterEvidence>) {
+    let snapshot = known_snapshot(state, &evidence);
+    let shown = &mut state.shown;
+    let known = &shown.operations;
+    let last_poll = shown.evidence().at;
+    let operations = operation_evidence(
+        &known.history,
+        known.elsewhere().as_ref(),
+        known.operation.as_ref(),
+        &evidence,
+        last_poll,
+    );
     let demo = state.session.demo;
     let mut sources = Sources {
         compacts_first: demo.is_some_and(|guide| guide.asks_for_compaction()),
-        hashes: state.shown.hashes.as_ref(),
-        key_sizes: state.shown.keys.sizes.as_deref(),
-        writes: state.shown.keys.writes.as_deref(),
+        hashes: shown.hashes.as_ref(),
+        key_sizes: shown.keys.sizes.as_deref(),
+        writes: shown.keys.writes.as_deref(),
         is_lab: state.session.lab,
+        has_coach: shown.coach.is_some(),
         ..snapshot.sources()
     };
     // The Snapshots screen shows its own files, so a finding need not name them.
-    sources.backup_file.take_if(|file| state.shown.snapshots.has_file(file));
+    sources.backup_file.take_if(|file| shown.snapshots.has_file(file));
     // The guide of the demo asks for the snapshot last.
     if demo.is_some() {
         sources.backup = LatestSnapshot::Unknown;
     }
-    let mut diagnosis = state.shown.diagnoser.follow(evidence, &sources);
-    // No lesson is about this advice, and an incident has its own steps.
-    if state.session.lab || state.shown.coach.is_some() || diagnosis.verdict.kind.is_incident() {
-        diagnosis.findings.retain(|f| !f.can_wait);
+    shown.diagnosis = shown.diagnoser.observe(&Input {
+        evidence: Some(evidence),
+        purpose: Purpose::Dashboard,
+        sources,
+        operations: Some(&operations),
+        interruption: shown.interruption.as_ref(),
+        notices: &state.session.notices,
+    });
+}
+
+pub(super) fn on_journal(state: &mut State, history: OperationHistory) {
+    for part in &history.removed_parts {
+        let line = format!("removed the partial file {part} of an interrupted snapshot");
+        state.announce(Severity::Note, EventKind::Operation, line);
     }
-    diagnosis
+    state.shown.operations.history = history;
+    update_interruption(state);
+}
+
+/// This follows the diagnosis, because its findings decide whether the plan can start.
+fn update_interruption(state: &mut State) {
+    let found = interruption(state);
+    if found != state.shown.interruption {
+        state.shown.interruption = found;
+        state.renew_notices();
+    }
+}
+
+fn interruption(state: &State) -> Option<Interruption> {
+    let operations = &state.shown.operations;
+    if operations.running().is_some() || operations.history.running_elsewhere().is_some() {
+        return None;
+    }
+    let evidence = state.shown.evidence();
+    let mut found = find_interruption(&operations.history, evidence, |request, open| {
+        resume_obstacle(state, request, open).map_or(Resumption::Key, Resumption::Blocked)
+    })?;
+    found.line = found.line.without_cluster(&state.session.cluster_name(evidence.cluster_id));
+    Some(found)
 }
 
 fn known_snapshot(state: &State, evidence: &ClusterEvidence) -> KnownSnapshot {
@@ -145,7 +158,7 @@ fn known_snapshot(state: &State, evidence: &ClusterEvidence) -> KnownSnapshot {
 
 pub(super) fn on_hash_check(state: &mut State, mut check: HashCheck) {
     for answer in &mut check.answers {
-        if let Some(m) = state.shown.view.member(answer.member) {
+        if let Some(m) = state.shown.evidence().member(answer.member) {
             answer.name = m.label();
         }
     }
@@ -165,23 +178,6 @@ fn has_difference(check: &HashCheck) -> bool {
 fn has_moved(shown: Duration, now: Duration) -> bool {
     let apart = shown.abs_diff(now);
     apart > Duration::from_millis(5) || apart > shown.min(now) / 2 && apart > Duration::from_micros(300)
-}
-
-/// Adds an event, unless it repeats the last one about its subject. A change back and forth is no repetition:
-/// the timeline would end with the wrong state.
-fn add_event(state: &mut State, event: Event) {
-    let mut newest_first = state.shown.events.iter().rev().take(8);
-    let is_repeated =
-        newest_first.find(|old| old.kind == event.kind && old.member == event.member).is_some_and(|old| {
-            event.kind != EventKind::Start
-                && old.line == event.line
-                && event.at.duration_since(old.at).unsigned_abs() < Duration::from_secs(5)
-        });
-    if !is_repeated {
-        state.shown.events.push_back(event);
-        let dropped = state.shown.events.drain(..state.shown.events.len().saturating_sub(MAX_EVENTS)).count();
-        state.shown.past_event_count = state.shown.past_event_count.saturating_sub(dropped);
-    }
 }
 
 #[cfg(test)]

@@ -100,7 +100,7 @@ impl Dashboard {
 
     /// The time on screen, in seconds since the start.
     fn shown(&self) -> i64 {
-        self.state.shown.view.at.duration_since(test_time()).as_secs()
+        self.state.shown.evidence().at.duration_since(test_time()).as_secs()
     }
 
     /// Draws a frame, and returns the first row that contains this text.
@@ -273,7 +273,7 @@ fn time_before_the_clock_was_set_can_be_shown() {
         d.poll(50, &hung());
         d.press("<");
         assert_eq!(d.shown(), 90, "{hours}");
-        assert_eq!(d.state.shown.view.healthy_count(), 3);
+        assert_eq!(d.state.shown.evidence().healthy_count(), 3);
         d.press("> ,");
         assert_eq!(d.shown(), 140 + by.as_secs(), "{hours}");
         d.press("space");
@@ -287,9 +287,9 @@ fn member_that_was_added_later_is_not_shown() {
     d.poll(100, &healthy(3));
     d.press("<");
     d.poll(5, &healthy(4));
-    assert_eq!(d.state.shown.view.members.len(), 3);
+    assert_eq!(d.state.shown.evidence().members.len(), 3);
     d.press("> .");
-    assert_eq!((d.shown(), d.state.shown.view.members.len()), (105, 4));
+    assert_eq!((d.shown(), d.state.shown.evidence().members.len()), (105, 4));
     d.press("G ,");
     assert_eq!(d.state.members().position, 0, "the selected member did not exist yet");
     d.press("space");
@@ -323,8 +323,8 @@ fn evidence_stays_at_the_current_time_and_its_chart_includes_the_start() {
     d.press("esc");
     assert_eq!((d.state.screen, d.shown(), d.state.mode.can_return_to_live()), (Screen::Load, 1_500, false));
     // Again: the next finding, and the first one after the last.
-    let count = d.state.shown.findings.len();
-    assert!(count > 1, "{:?}", d.state.shown.findings);
+    let count = d.state.shown.findings().len();
+    assert!(count > 1, "{:?}", d.state.shown.findings());
     d.press("f");
     let first = d.state.charts.evidence.clone().unwrap().finding;
     d.press("f");

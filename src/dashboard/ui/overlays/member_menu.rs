@@ -13,7 +13,7 @@ use crate::dashboard::ui::text::names::by_label;
 
 pub fn draw(state: &State, area: Rect, surface: &mut Surface, menu: &MemberMenu) {
     let entries = (1..).zip(ENTRIES).map(|(number, (id, title))| {
-        let (title, text) = match request(&state.newest().view, id, menu.member) {
+        let (title, text) = match request(state.newest().evidence(), id, menu.member) {
             Ok(_) => (bold(title), action(id).map_or("", |a| a.help)),
             Err(reason) => (muted(title), reason),
         };

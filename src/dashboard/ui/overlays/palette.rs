@@ -22,7 +22,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface, input: &Input, cho
         let (start, text) = match entry {
             PaletteEntry::Action(a) => (spans![title, pad(state.keymap.first(a.id), 7)], a.help),
             PaletteEntry::Member(at) => (
-                pad(name(state, &state.shown.view.members[*at], 22), 23),
+                pad(name(state, &state.shown.evidence().members[*at], 22), 23),
                 "select this member and open its screen",
             ),
             PaletteEntry::Time(..) => (pad(title, 23), "go to this time"),

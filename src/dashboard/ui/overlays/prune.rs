@@ -31,7 +31,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface, prune: &PruneDialo
         },
         hints([("enter", "remove"), (up_down(state), "options"), ("pgdn pgup", "scroll"), ("esc", "cancel")]),
     ];
-    let cluster = state.session.cluster_name(state.shown.view.cluster_id);
+    let cluster = state.session.cluster_name(state.shown.evidence().cluster_id);
     let title = format!("Remove old snapshots of {cluster} from {}", state.session.snapshot_path.display());
     let size = [(area.width - 2).min(MAX_WIDTH), to_u16(count + controls.len())];
     let inner = surface.window(area, size, title, "".into());

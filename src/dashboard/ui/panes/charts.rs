@@ -38,7 +38,7 @@ const POLL_DELAY: Duration = Duration::from_secs(1);
 const STANDS_OUT: f64 = 2.0;
 
 fn member_ids(state: &State, axis: &TimeAxis) -> Vec<MemberId> {
-    let ids = state.shown.view.members.iter().filter_map(|m| m.id).collect_vec();
+    let ids = state.shown.evidence().members.iter().filter_map(|m| m.id).collect_vec();
     // If no member has responded, Prometheus may know them.
     if ids.is_empty() { axis.history.member_ids() } else { ids }
 }
@@ -53,7 +53,9 @@ fn of_members<'a>(
     let lines = member_ids(state, &axis).into_iter().map(|id| (id, values(id)));
     let lines = lines.filter(|(_, values)| peak(values).is_some()).collect_vec();
     let name = |id| match axis.history.past.as_ref().and_then(|past| past.name_of(id)) {
-        Some(name) if state.shown.view.member(id).is_none() => state.shown.view.label_of_name(name).into(),
+        Some(name) if state.shown.evidence().member(id).is_none() => {
+            state.shown.evidence().label_of_name(name).into()
+        }
         _ => name_of(state, id),
     };
     let max = lines.iter().filter_map(|(_, values)| peak(values)).reduce(f64::max);
@@ -125,7 +127,7 @@ pub fn draw_signal(state: &State, area: Rect, surface: &mut Surface, signal: &Si
     // A scrape that comes one poll later than usual leaves no gap.
     let max_age = |id| step.max(axis.history.scrape_interval(id)) + state.shown.interval * 2;
     let mut chart = of_members(state, axis, signal.unit, |id| axis.values(id, signal.name, max_age(id)));
-    let readings = state.shown.readings.iter().filter(|r| r.signal.name == signal.name);
+    let readings = state.shown.diagnosis.signals().iter().filter(|r| r.signal.name == signal.name);
     if chart.series.is_empty() && readings.clone().any(|r| r.value(Aggregate::Now).is_some()) {
         chart.notes.push("no values yet".into());
     }
@@ -147,7 +149,7 @@ pub struct MemberChart {
 pub fn draw_member(state: &State, area: Rect, surface: &mut Surface, m: &MemberView, chart: MemberChart) {
     let MemberChart { title, signal, unit, min_top, max_age } = chart;
     let axis = axis_of(state, area);
-    let values = m.id.map(|id| axis.values(id, signal, max_age)).unwrap_or_default();
+    let values = m.id.map_or_default(|id| axis.values(id, signal, max_age));
     let captions = captions(peak(&values).map(|max| unit.format(max)), None);
     let chart = TimeChart::new(
         axis,
@@ -155,7 +157,7 @@ pub fn draw_member(state: &State, area: Rect, surface: &mut Surface, m: &MemberV
         vec![Series { values, member: Some(member_style(state, m.id)) }],
         Shape::Area,
     );
-    let limits = find_signal(signal).map(limits).unwrap_or_default();
+    let limits = find_signal(signal).map_or_default(limits);
     TimeChart { title, min_top, capacity: Some(min_top), limits, captions, ..chart }
         .draw(state, area, surface);
 }
@@ -174,7 +176,7 @@ pub fn draw_writes(state: &State, area: Rect, surface: &mut Surface, start: Opti
         values = axis.values(WHOLE_CLUSTER, names::WRITES, Duration::ZERO);
         now = state.shown.history().write_rate();
     }
-    let now = now.filter(|_| state.shown.verdict.kind.is_writable());
+    let now = now.filter(|_| state.shown.verdict().kind.is_writable());
     let now = now.map(|rate| with_severity(signal, rate, per_second(rate) + "/s"));
     let before = start.and_then(|start| rate_before(&axis, start));
     let chart = TimeChart {
@@ -219,7 +221,7 @@ pub fn draw_db_size(
     let values = peaks(ids.iter().map(|id| axis.values(*id, names::IN_USE, max_age)));
     chart.series.push(Series { values, member: None });
 
-    let members = &state.shown.view.members;
+    let members = &state.shown.evidence().members;
     let shown = selected.or_else(|| members.iter().max_by_key(|m| (m.state.is_responding(), m.db_size())));
     let quota = shown.and_then(|m| m.quota().bytes());
     let (whole, percent, name) = match threshold {
@@ -236,8 +238,12 @@ pub fn draw_db_size(
     }));
     chart.capacity = quota.map(Bytes::as_f64);
 
-    let current =
-        state.shown.view.responding().filter(|m| selected.is_none_or(|only| only.id == m.id)).collect_vec();
+    let current = state
+        .shown
+        .evidence()
+        .responding()
+        .filter(|m| selected.is_none_or(|only| only.id == m.id))
+        .collect_vec();
     let [size, in_use] =
         [MemberView::db_size, MemberView::in_use].map(|of| current.iter().copied().filter_map(of).max());
     let in_use = in_use.filter(|_| area.width >= 50).map(|size| styled(format!(", {size} in use"), NEUTRAL));

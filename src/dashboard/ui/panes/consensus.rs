@@ -21,7 +21,7 @@ use crate::model::{AlarmKind, MemberState, MemberView};
 pub const RAFT_ROWS: u16 = 4;
 
 pub fn draw_raft(state: &State, area: Rect, surface: &mut Surface) {
-    let view = &state.shown.view;
+    let view = state.shown.evidence();
     let inner = surface.pane(area, bold("Raft"), "");
     let leader = match view.leader {
         Some(id) => fit_middle(name_of(state, id), inner.width.saturating_sub(10)),
@@ -56,7 +56,7 @@ fn vote_symbol(state: &State, m: &MemberView) -> StyledLine {
 }
 
 pub fn draw_alarms(state: &State, area: Rect, surface: &mut Surface) {
-    let view = &state.shown.view;
+    let view = state.shown.evidence();
     let is_current = view.responding().next().is_some();
     let note = if view.is_from_prometheus {
         "estimated"
@@ -94,16 +94,16 @@ pub fn draw_alarms(state: &State, area: Rect, surface: &mut Surface) {
 
 /// Returns the alarm, its members, its key and its age.
 fn alarm(state: &State, kind: AlarmKind, columns: u16) -> [StyledLine; 4] {
-    let view = &state.shown.view;
+    let view = state.shown.evidence();
     let names = render(state, &view.alarm_members(kind));
     let members = match view.alarm_member_ids(kind).count() {
         1 => fit_middle(names, columns),
         all => first_fitting([names, count(all, "member").into()], columns),
     };
-    let finding = state.shown.findings.iter().find(|f| f.kind == FindingKind::Alarm(kind));
+    let finding = state.shown.findings().iter().find(|f| f.kind == FindingKind::Alarm(kind));
     let key = finding.and_then(|f| action(action_of(&f.next)?)).map(|a| action_hint(state, a.id, a.footer));
     // etcd does not store when an alarm was raised.
-    let since = finding.and_then(|f| state.shown.findings_since.get(&f.key));
+    let since = finding.and_then(|f| state.shown.diagnosis.starts().get(&f.key));
     let time = match since {
         Some(since) if view.has_responses() => format!("seen for {}", age(state.shown.time_since(*since))),
         _ => String::new(),

@@ -13,7 +13,7 @@ use crate::ops::plan::PlanRequest;
 pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     let Some(guide) = state.session.demo else { return };
     // The guide has no advice for an incident that the user has not caused.
-    if state.shown.verdict.kind.is_incident() && !guide.has_stopped_member && !has_fault(state) {
+    if state.shown.verdict().kind.is_incident() && !guide.has_stopped_member && !has_fault(state) {
         return;
     }
     surface.line(area.inner(Margin::new(1, 0)), spans![styled(" DEMO ", BADGE), " ", advice(state, guide)]);
@@ -29,7 +29,7 @@ fn advice(state: &State, guide: DemoGuide) -> StyledLine {
             _ => "Wait until the operation is done.".into(),
         };
     }
-    if has_fault(state) || state.shown.verdict.kind.is_incident() {
+    if has_fault(state) || state.shown.verdict().kind.is_incident() {
         return spans![
             press(state, ActionId::Show(Screen::Internals), "for the Raft log. "),
             press(state, ActionId::LabMenu, "and repair all.")

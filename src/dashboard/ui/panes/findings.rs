@@ -23,23 +23,23 @@ use crate::model::{Part, Sentence, Severity};
 /// Returns the findings that can get a row, in their order: lasting ones first.
 /// A problem that comes back has one row. Advice that can wait fills only an empty pane.
 fn listed(state: &State) -> Vec<&Finding> {
-    let mut findings = Vec::from_iter(&state.shown.findings);
+    let mut findings = Vec::from_iter(state.shown.findings());
     findings.retain(|f| !f.can_wait && (f.is_problem() || !f.is_alternative()));
-    if state.shown.view.outage().is_some() {
+    if state.shown.evidence().outage().is_some() {
         // No space can be reclaimed now. Other problems may be a cause of the outage.
         findings.retain(|f| {
             f.severity == Severity::Critical || f.is_problem() && !matches!(f.shown_pane(), Pane::Sizes(_))
         });
         return findings;
     }
-    let is_incident = state.shown.verdict.kind.is_incident();
-    for ended in state.shown.ended_findings.iter().filter(|f| f.is_problem() || !is_incident) {
+    let is_incident = state.shown.verdict().kind.is_incident();
+    for ended in state.shown.diagnosis.just_ended().iter().filter(|f| f.is_problem() || !is_incident) {
         if !findings.iter().any(|newer| newer.is_same_problem(ended)) {
             findings.push(ended);
         }
     }
     if findings.is_empty() {
-        return state.shown.findings.iter().filter(|f| f.can_wait).collect();
+        return state.shown.findings().iter().filter(|f| f.can_wait).collect();
     }
     findings.sort_by_key(|f| !f.is_problem() && !f.life.is_lasting());
     findings
@@ -98,7 +98,7 @@ fn finding_lines(state: &State, finding: &Finding, columns: u16, rows: u16) -> V
 
 pub fn draw_findings(state: &State, area: Rect, surface: &mut Surface) {
     let key = state.keymap.first(ActionId::Explain);
-    let note = match state.shown.findings.len() + state.shown.ended_findings.len() {
+    let note = match state.shown.findings().len() + state.shown.diagnosis.just_ended().len() {
         0 => None,
         1 => Some(hint(&key, "details")),
         all => Some(hint(&key, format!("all {all}"))),

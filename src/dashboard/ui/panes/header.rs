@@ -91,7 +91,7 @@ fn earlier_time(state: &State) -> Option<String> {
 pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     let [first, rest] = draw_clock(state, area, surface);
     surface.line(first, verdict_line(state, first.width));
-    if no_cluster::is_shown(state) && !state.shown.findings.is_empty() {
+    if no_cluster::is_shown(state) && !state.shown.findings().is_empty() {
         // The pane below has the findings and their steps.
         surface.line(rest, muted(&state.session.origin));
     } else {
@@ -127,16 +127,16 @@ fn finding_during_operation(state: &State) -> Option<&Finding> {
 }
 
 fn verdict_line(state: &State, columns: u16) -> StyledLine {
-    let verdict = &state.shown.verdict;
+    let verdict = state.shown.verdict();
     let mark = Mark::from(verdict.kind);
     let style = if mark == Mark::Waiting { BADGE } else { mark.style().patch(BADGE) };
     let badge = styled(format!(" {} {} ", mark.symbol(), verdict.headline), style);
     let notes = verdict_notes(state);
     let taken = to_u16("etcdtop ".len() + 4 + badge.width() + notes.last().map_or(0, String::len));
     // A view from Prometheus has no cluster id.
-    let polled = if state.shown.view.is_from_prometheus { state.newest() } else { &state.shown };
+    let polled = if state.shown.evidence().is_from_prometheus { state.newest() } else { &state.shown };
     // Contexts of a kubeconfig are long, and often differ only at their ends.
-    let name = state.session.cluster_name(polled.view.cluster_id);
+    let name = state.session.cluster_name(polled.evidence().cluster_id);
     let name = fit_middle(name, columns.saturating_sub(taken).max(columns / 3));
     let start = spans![muted("etcdtop "), bold(name), "  ", badge];
     let note = first_fitting(notes, columns.saturating_sub(width(&start) + 2));
@@ -146,11 +146,11 @@ fn verdict_line(state: &State, columns: u16) -> StyledLine {
 /// Returns what the verdict means for clients, or the number of healthy members.
 /// The longest text comes first.
 fn verdict_notes(state: &State) -> Vec<String> {
-    let view = &state.shown.view;
-    if state.shown.verdict.kind == VerdictKind::ReadOnly {
+    let view = state.shown.evidence();
+    if state.shown.verdict().kind == VerdictKind::ReadOnly {
         return vec!["puts fail, reads and deletes work".into(), "reads and deletes work".into()];
     }
-    if state.shown.verdict.kind == VerdictKind::QuorumLost {
+    if state.shown.verdict().kind == VerdictKind::QuorumLost {
         return vec!["writes and linearizable reads fail".into(), "writes fail".into()];
     }
     let listed = view.member_count();
@@ -173,7 +173,7 @@ fn verdict_notes(state: &State) -> Vec<String> {
 
 /// Returns `None` if no member is being defragmented.
 fn defragmentation_notes(state: &State) -> Option<Vec<String>> {
-    let view = &state.shown.view;
+    let view = state.shown.evidence();
     let stalled = view.members.iter().filter(|m| m.state == MemberState::Defragmenting);
     let stalled: Vec<_> = stalled.filter_map(|m| m.id).collect();
     if stalled.len() > 1 {
@@ -191,7 +191,7 @@ fn defragmentation_notes(state: &State) -> Option<Vec<String>> {
 
 /// Counts the healthy members. If all are healthy, it counts those with a finding.
 fn health_notes(state: &State) -> Vec<String> {
-    let view = &state.shown.view;
+    let view = state.shown.evidence();
     let listed = view.member_count();
     let healthy = view.healthy_count();
     let tolerated = view.tolerated_failures().map(|n| format!(", {}", tolerated_failures_text(n)));
@@ -226,7 +226,7 @@ fn health_notes(state: &State) -> Vec<String> {
 
 /// Returns the reason of a verdict that no finding explains, and the values of a healthy cluster.
 fn cluster_lines(state: &State, columns: u16) -> Vec<StyledLine> {
-    let verdict = &state.shown.verdict;
+    let verdict = state.shown.verdict();
     let mut lines = Vec::new();
     if !verdict.reason.is_empty() {
         let mark = Mark::from(verdict.kind);
@@ -236,7 +236,7 @@ fn cluster_lines(state: &State, columns: u16) -> Vec<StyledLine> {
         lines.push(join_fitting(cluster_values(state), "   ", columns));
     }
     let mut sources = Vec::new();
-    if state.shown.view.is_from_prometheus {
+    if state.shown.evidence().is_from_prometheus {
         sources.push(FROM_PROMETHEUS.into());
     }
     sources.extend(describe_last_snapshot(state));
@@ -246,7 +246,7 @@ fn cluster_lines(state: &State, columns: u16) -> Vec<StyledLine> {
 }
 
 fn cluster_values(state: &State) -> [StyledLine; 4] {
-    let view = &state.shown.view;
+    let view = state.shown.evidence();
     let term = view.term.map(|term| format!(", term {}", term.0));
     let full = state.shown.time_to_quota.map(|left| format!(", full in ~{}", age(left)));
     let db = view.fullest_db().map(|(size, quota)| {
@@ -264,7 +264,7 @@ fn cluster_values(state: &State) -> [StyledLine; 4] {
 /// Returns a text such as `last snapshot: 6 h ago, verified`. The result is `None` if unknown.
 fn describe_last_snapshot(state: &State) -> Option<String> {
     let snapshots = &state.shown.snapshots;
-    let (Some(_), Some(Ok(_))) = (state.shown.view.cluster_id, &snapshots.listing) else { return None };
+    let (Some(_), Some(Ok(_))) = (state.shown.evidence().cluster_id, &snapshots.listing) else { return None };
     let Some(newest) = state.shown.newest_snapshot() else { return Some("last snapshot: none known".into()) };
     let detail = if !snapshots.has_file(&newest.path) {
         "in another directory"
@@ -283,11 +283,11 @@ fn describe_last_snapshot(state: &State) -> Option<String> {
 fn poll_age(state: &State) -> String {
     let has_default_interval = state.shown.interval == Duration::from_secs(1);
     let every = format!("every {}", state.shown.format_interval());
-    if state.shown.view.is_from_prometheus {
+    if state.shown.evidence().is_from_prometheus {
         return if has_default_interval { String::new() } else { format!("scraped {every}") };
     }
     let mut parts = Vec::new();
-    let age_of_view = state.shown.time_since(state.shown.view.at);
+    let age_of_view = state.shown.time_since(state.shown.evidence().at);
     if age_of_view >= AGE_STEP && !state.mode.can_return_to_live() {
         parts.push(format!("polled {} ago", age(age_of_view)));
     }

@@ -73,8 +73,10 @@ fn signal_column<'a>(
     priority: Priority,
     signal: &'static str,
 ) -> MemberColumn<'a> {
-    Column::right(title, priority, move |m| member_value(&state.shown.readings, m, signal, Aggregate::Now))
-        .at_least(9)
+    Column::right(title, priority, move |m| {
+        member_value(state.shown.diagnosis.signals(), m, signal, Aggregate::Now)
+    })
+    .at_least(9)
 }
 
 fn ping(state: &State, m: &MemberView) -> StyledLine {
@@ -91,7 +93,7 @@ fn version(m: &MemberView) -> StyledLine {
 
 /// Returns `None` if the members have different versions.
 pub fn common_version(state: &State) -> Option<String> {
-    let statuses = state.shown.view.members.iter().filter_map(|m| m.status.as_ref());
+    let statuses = state.shown.evidence().members.iter().filter_map(|m| m.status.as_ref());
     match statuses.map(|status| &status.version).all_equal_value() {
         Ok(version) => Some(format!("etcd {version}")),
         // No member has reported its version.
@@ -109,7 +111,7 @@ pub fn name_column<'a>(state: &'a State, title: &str) -> MemberColumn<'a> {
 
 /// The name with the mark of the leader or of a learner, for a table without a column for the role.
 pub fn name_with_role(state: &State) -> MemberColumn<'_> {
-    let suffix = if state.shown.view.members.iter().any(|m| m.role == Role::Learner) { 8 } else { 2 };
+    let suffix = if state.shown.evidence().members.iter().any(|m| m.role == Role::Learner) { 8 } else { 2 };
     let cell = move |m: &MemberView, columns: u16| {
         let role = role_suffix(m);
         spans![name(state, m, columns.saturating_sub(width(&role))), role]
@@ -139,7 +141,7 @@ fn problem_time(state: &State, m: &MemberView) -> Option<String> {
         return None;
     }
     let unnoticed = if m.state == MemberState::Hung { HUNG_AFTER } else { Duration::ZERO };
-    let time = time_between(m.since, state.shown.view.at) + unnoticed;
+    let time = time_between(m.since, state.shown.evidence().at) + unnoticed;
     if time.as_secs() == 0 {
         return None;
     }
@@ -150,7 +152,7 @@ fn problem_time(state: &State, m: &MemberView) -> Option<String> {
 
 pub fn index_column(state: &State) -> MemberColumn<'_> {
     Column::right("RAFT INDEX", Priority::Essential, |m: &MemberView| {
-        let committed = state.shown.view.ordered_indexes(m).map(|[committed, _]| committed.0);
+        let committed = state.shown.evidence().ordered_indexes(m).map(|[committed, _]| committed.0);
         value(committed.filter(|index| *index > 0).map(thousands))
     })
 }

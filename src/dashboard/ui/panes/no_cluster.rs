@@ -20,7 +20,7 @@ const COMMANDS: [(&str, &str); 3] = [
 
 /// Returns whether the Overview is open, and no source has a value for it.
 pub fn is_shown(state: &State) -> bool {
-    let view = &state.shown.view;
+    let view = state.shown.evidence();
     let has_other_source =
         view.local_etcd.is_some() || view.is_from_prometheus || state.shown.history().past.is_some();
     state.screen == Screen::Overview
@@ -30,11 +30,11 @@ pub fn is_shown(state: &State) -> bool {
 }
 
 pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
-    let findings = &state.shown.findings;
+    let findings = state.shown.findings();
     let note = findings.first().map(|_| hint(state.keymap.first(ActionId::Explain), "details"));
     let inner = surface.pane(area, bold("No member has responded"), note);
     let mut parts = vec![("Tried", endpoint_lines(state, inner.width))];
-    if state.shown.view.lacks_local_etcd {
+    if state.shown.evidence().lacks_local_etcd {
         parts.extend(COMMANDS.map(|(title, command)| (title, hang("  $ ", key(command), inner.width))));
     }
     let mut lines: Vec<_> = findings.iter().flat_map(|f| finding_lines(state, f, inner.width)).collect();
@@ -50,7 +50,7 @@ fn finding_lines(state: &State, finding: &Finding, columns: u16) -> Vec<StyledLi
     let mut lines = hang(marked(mark, ""), styled(render(state, &finding.line()), mark.style()), columns);
     let (next, action_key) = current_steps(state, finding);
     // The later steps are about an etcd that the user expects at this address.
-    let count = if state.shown.view.lacks_local_etcd { 1 } else { usize::MAX };
+    let count = if state.shown.evidence().lacks_local_etcd { 1 } else { usize::MAX };
     for (number, step) in next.steps().iter().take(count).enumerate() {
         let key = if step.action() == next.action() { action_key.as_deref() } else { None };
         let text = step.print(Reader::Dashboard { key }, &connection(state));
@@ -62,7 +62,7 @@ fn finding_lines(state: &State, finding: &Finding, columns: u16) -> Vec<StyledLi
 
 /// Returns the endpoints that no finding names, each with its state and its error.
 fn endpoint_lines(state: &State, columns: u16) -> Vec<StyledLine> {
-    let named: Vec<_> = state.shown.findings.iter().flat_map(Finding::named_members).collect();
+    let named: Vec<_> = state.shown.findings().iter().flat_map(Finding::named_members).collect();
     let mut lines = Vec::new();
     let members = state.members();
     for &m in members.rows.iter().filter(|m| !named.contains(&MemberKey::of(m))) {

@@ -40,7 +40,7 @@ pub fn draw_result(area: Rect, surface: &mut Surface, text: StyledLine) {
 pub fn draw_log(state: &State, area: Rect, surface: &mut Surface, operation: &Operation) {
     let inner = surface.pane(area, bold("Operation log"), "");
     let events = operation.log.iter().rev().map(|line| {
-        let text = line.text.clone().with_short_names(&state.shown.view);
+        let text = line.text.clone().with_short_names(state.shown.evidence());
         (line.at, line.outcome.as_ref().map_or(Mark::Note, steps::mark), text)
     });
     surface.lines(inner, timed_lines(state, events, inner));

@@ -26,13 +26,13 @@ pub fn shown_plan(state: &State) -> Option<&Plan> {
     let plan = operations.follow_up.recovery_plan.as_deref()?;
     // A worse problem has the first step then.
     let is_first =
-        state.shown.findings.first().is_some_and(|f| f.kind == FindingKind::Alarm(AlarmKind::NoSpace));
+        state.shown.findings().first().is_some_and(|f| f.kind == FindingKind::Alarm(AlarmKind::NoSpace));
     (is_first || plan.refusal().is_none()).then_some(plan)
 }
 
 pub fn draw(state: &State, area: Rect, surface: &mut Surface, plan: &Plan) {
     let inner = surface.pane(area, bold("Recovery plan"), action_hint(state, ActionId::Recover, "review"));
-    let mut lines = align(steps(&state.shown.view, plan));
+    let mut lines = align(steps(state.shown.evidence(), plan));
     for (result, mark) in [(CheckResult::Block, Mark::Critical), (CheckResult::Warn, Mark::Warning)] {
         for check in plan.checks.iter().filter(|check| check.result == result) {
             let rows = hang(marked(mark, ""), render(state, &check.line), inner.width);

@@ -34,13 +34,13 @@ pub fn size_legend() -> String {
 
 /// Returns the share of its quota that the fullest db uses, such as `db at 39% of quota`.
 pub fn describe_fullest(state: &State) -> Option<StyledLine> {
-    let (size, quota) = state.shown.view.fullest_db()?;
+    let (size, quota) = state.shown.evidence().fullest_db()?;
     Some(spans!["db at ", quota_share(Some(size.share_of(quota))), " of quota"])
 }
 
 /// Returns the scale of all size bars. It holds the largest db of this run, so a defragmentation shortens a bar.
 pub fn size_scale(state: &State) -> Bytes {
-    let members = &state.shown.view.members;
+    let members = &state.shown.evidence().members;
     let quota = members.iter().filter_map(|m| m.quota().bytes()).max();
     let mut wanted = Bytes(state.shown.largest_db.0.saturating_add(1)).max(MIN_SCALE);
     if let Some(quota) = quota {
@@ -115,7 +115,7 @@ pub fn last_column(state: &State, priority: Priority, columns: u16) -> MemberCol
         return Column::sized("STEP", priority, columns..=columns, cell);
     }
     let known =
-        state.shown.view.members.iter().map(MemberView::quota).filter(|quota| *quota != Quota::Unknown);
+        state.shown.evidence().members.iter().map(MemberView::quota).filter(|quota| *quota != Quota::Unknown);
     let title = match known.map(Quota::bytes).all_equal_value() {
         Ok(Some(quota)) => format!("OF QUOTA {}", round_bytes(quota.0)),
         Ok(None) => "no quota".into(),

@@ -69,5 +69,9 @@ pub fn first_step(state: &State, finding: &Finding, columns: u16) -> Option<Styl
 
 /// Returns the flags for a command on screen. A recording does not say how to reach its cluster.
 pub fn connection(state: &State) -> ConnectionFlags {
-    if state.mode.is_replay() { ConnectionFlags::unknown() } else { state.newest().view.connection.clone() }
+    if state.mode.is_replay() {
+        ConnectionFlags::unknown()
+    } else {
+        state.newest().evidence().connection.clone()
+    }
 }

@@ -47,7 +47,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
         chart.height -= u16::from(is_compact(state) && chart.height > MIN_CHART_HEIGHT);
         (resource, [chart, list])
     });
-    if state.shown.view.is_local(m) {
+    if state.shown.evidence().is_local(m) {
         for (resource, [chart, list]) in panes {
             let columns = text_columns(chart);
             let content = match resource {
@@ -59,7 +59,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
             consumers::draw(state, list, surface, m, resource);
         }
         draw_space(state, space, surface, m);
-        draw_kernel(state, kernel, surface, state.shown.view.usage_beside(m));
+        draw_kernel(state, kernel, surface, state.shown.evidence().usage_beside(m));
     } else {
         other_host::draw(state, panes, rows[3], surface, m);
     }
@@ -68,7 +68,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     {
         let pane = match panes.iter().find(|(other, _)| *other == resource) {
             Some((_, [chart, _])) => *chart,
-            None if state.shown.view.is_local(m) => space,
+            None if state.shown.evidence().is_local(m) => space,
             None => return,
         };
         surface.highlight(pane, Mark::from(finding.severity).color());
@@ -76,27 +76,27 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
 }
 
 fn disk_chart(state: &State, m: &MemberView, columns: u16) -> MemberChart {
-    let disk = state.shown.view.shown_disk(m);
+    let disk = state.shown.evidence().shown_disk(m);
     let name = join(["Disk".into(), spans![disk.map(DataDisk::name)]], " ");
     let busy = disk.and_then(|disk| disk.busy.ok()).map(|busy| format!("{} busy", percent(busy)));
-    let write_time = state.shown.view.usage_beside(m).and_then(|usage| usage.disk?.write_time);
+    let write_time = state.shown.evidence().usage_beside(m).and_then(|usage| usage.disk?.write_time);
     let write_time = write_time.map(|time| format!("{} per write", latency(time)));
     let title = chart_title(name, busy, write_time, columns);
     MemberChart { title, signal: names::DISK_BUSY, unit: Unit::Share, min_top: 1.0, max_age: MAX_VALUE_AGE }
 }
 
 fn cpu_chart(state: &State, m: &MemberView, columns: u16) -> MemberChart {
-    let busy = state.shown.view.totals_beside(m).and_then(|totals| {
+    let busy = state.shown.evidence().totals_beside(m).and_then(|totals| {
         Some(format!("{} of {}", percent(totals.cpu_busy_now?), quantity(totals.core_count.into(), "core")))
     });
-    let steal = state.shown.view.known_host(m).and_then(|host| host.cpu_wait.ok()?.steal);
+    let steal = state.shown.evidence().known_host(m).and_then(|host| host.cpu_wait.ok()?.steal);
     let steal = steal.map(|steal| format!("{} steal", percent(steal)));
     let title = chart_title("CPU", busy, steal, columns);
     MemberChart { title, signal: names::HOST_CPU, unit: Unit::Share, min_top: 1.0, max_age: MAX_VALUE_AGE }
 }
 
 fn memory_chart(state: &State, m: &MemberView, columns: u16) -> MemberChart {
-    let memory = state.shown.view.totals_beside(m).and_then(|totals| totals.memory.ok());
+    let memory = state.shown.evidence().totals_beside(m).and_then(|totals| totals.memory.ok());
     let used =
         memory.map(|memory| format!("{} of {}", percent(memory.used().share_of(memory.total)), memory.total));
     let swap = memory.map(|memory| match memory.swap_used {
@@ -119,11 +119,11 @@ fn chart_title(
 }
 
 fn draw_space(state: &State, area: Rect, surface: &mut Surface, m: &MemberView) {
-    let Some(disk) = state.shown.view.shown_disk(m) else {
-        let free = state.shown.view.local_etcd_of(m).and_then(|etcd| etcd.storage.disk_free);
+    let Some(disk) = state.shown.evidence().shown_disk(m) else {
+        let free = state.shown.evidence().local_etcd_of(m).and_then(|etcd| etcd.storage.disk_free);
         let inner = surface.pane(area, title("Space", value(free.map(|free| format!("{free} free")))), "");
-        let reason = match state.shown.view.of(m).host.as_deref() {
-            Some(Ok(host)) => host.disk.as_ref().err().map(ToString::to_string).unwrap_or_default(),
+        let reason = match state.shown.evidence().of(m).host.as_deref() {
+            Some(Ok(host)) => host.disk.as_ref().err().map_or_default(ToString::to_string),
             Some(Err(reason)) => (*reason).into(),
             None => "its data directory was not read".into(),
         };
@@ -132,7 +132,7 @@ fn draw_space(state: &State, area: Rect, surface: &mut Surface, m: &MemberView) 
     // As in df, the blocks that are reserved for root do not count.
     let size = Bytes(disk.used.0.saturating_add(disk.free.0));
     let used = disk.used.share_of(size);
-    let severity = severity_of(&state.shown.findings, m, Resource::Space);
+    let severity = severity_of(state.shown.findings(), m, Resource::Space);
     let style = severity.map_or(NEUTRAL, |severity| Mark::from(severity).color());
     let inner = surface.pane(area, title("Space", format!("{} free", disk.free)), disk.directory.to_string());
     let share = spans![gauge(used, GAUGE_WIDTH, style), format!(" {} of {size}", percent(used))];

@@ -113,7 +113,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
 fn draw_inside(state: &State, area: Rect, surface: &mut Surface) {
     let selected = state.selected_key_group().filter(|group| group.is_prefix);
     let parts =
-        selected.map(|group| state.shown.keys.table(group, state.shown.display_time)).unwrap_or_default();
+        selected.map_or_default(|group| state.shown.keys.table(group, state.shown.display_time));
     let mut table = TablePane::new(
         title("Inside", selected.map(ToString::to_string)),
         columns(state, parts.title),
@@ -147,7 +147,8 @@ fn messages(state: &State, columns: u16, max_rows: u16) -> Vec<StyledLine> {
     let mut warnings =
         data.errors.iter().map(|(query, reason)| format!("cannot read the {query}: {reason}")).collect_vec();
     let has_kept_writes = data.sizes.as_ref().is_some_and(|sizes| sizes.kept_writes.is_some());
-    let is_offered = state.shown.view.has_no_space() && !has_kept_writes && data.sizes_progress.is_none();
+    let is_offered =
+        state.shown.evidence().has_no_space() && !has_kept_writes && data.sizes_progress.is_none();
     if is_offered && let Some(key) = possible_key(state, ActionId::ReadSizes) {
         warnings.push(format!("NOSPACE stops all puts: press {key} to see who filled the db"));
     }
@@ -161,7 +162,7 @@ fn messages(state: &State, columns: u16, max_rows: u16) -> Vec<StyledLine> {
         warnings.push("there are too many prefixes: the sizes of small ones may be too low".into());
     }
     let findings =
-        state.shown.findings.iter().filter(|f| f.is_about_keys() && Some(*f) != explained_finding(state));
+        state.shown.findings().iter().filter(|f| f.is_about_keys() && Some(*f) != explained_finding(state));
     let findings =
         findings.map(|f| (Mark::from(f.severity), render(state, &f.line()), first_step(state, f, columns)));
     let mut lines = Vec::new();
@@ -196,7 +197,7 @@ fn busiest(state: &State) -> Option<StyledLine> {
 fn describe_sizes(state: &State) -> Option<String> {
     let data = &state.shown.keys;
     let key = possible_key(state, ActionId::ReadSizes);
-    let offer = key.as_ref().zip(state.shown.view.member_for_reads().and_then(MemberView::db_size));
+    let offer = key.as_ref().zip(state.shown.evidence().member_for_reads().and_then(MemberView::db_size));
     Some(match (data.sizes_progress, &data.sizes, offer) {
         (Some(progress), ..) => {
             let step = match progress {
@@ -206,7 +207,7 @@ fn describe_sizes(state: &State) -> Option<String> {
                 Progress::Verifying => "adding up".into(),
                 _ => "starting".into(),
             };
-            format!("sizes: {step}{}", key.map(|key| format!(" ({key} cancels)")).unwrap_or_default())
+            format!("sizes: {step}{}", key.map_or_default(|key| format!(" ({key} cancels)")))
         }
         (None, Some(sizes), Some((key, cost))) => {
             format!("sizes: read {} ({key} reads {cost})", ago(state.shown.time_since(sizes.at)))

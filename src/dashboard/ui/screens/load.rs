@@ -40,7 +40,7 @@ type PrefixRow<'a> = &'a (KeyGroup, WriteCounts);
 type CallRow<'a> = (&'a str, Vec<&'a Reading>);
 
 pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
-    let view = &state.shown.view;
+    let view = state.shown.evidence();
     let is_wide = area.width >= WIDE && state.lists.enlarged.is_none();
     let [left, right] = if is_wide { beside(state, area, [Fill(1); 2]) } else { [area; 2] };
     let clients = clients(state, text_columns(left));
@@ -50,10 +50,11 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     let prefixes = prefixes.sorted_by_key(|(_, counts)| Reverse(counts.writes())).collect_vec();
     let writes = writes(state, report, &prefixes);
 
-    let methods = calls_by_method(&state.shown.readings, view, state.shown.history());
+    let methods = calls_by_method(state.shown.diagnosis.signals(), view, state.shown.history());
     let bytes = [("bytes read", names::CLIENT_READS), ("bytes written", names::CLIENT_WRITES)];
-    let bytes = bytes
-        .map(|(row, name)| (row, state.shown.readings.iter().filter(|r| r.signal.name == name).collect()));
+    let bytes = bytes.map(|(row, name)| {
+        (row, state.shown.diagnosis.signals().iter().filter(|r| r.signal.name == name).collect())
+    });
     let call_rows = methods.iter().map(|call| (call.name, call.readings.clone()));
     let call_rows = call_rows.sorted_by(|a, b| call_rate(b).total_cmp(&call_rate(a)));
     let call_rows = bytes.into_iter().chain(call_rows).collect_vec();
@@ -68,7 +69,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     let mut slow = slow_requests(&requests);
     slow.if_empty =
         if logs.is_empty() { "unknown without the log of a member" } else { "none logged" }.into();
-    let streams = StreamedReads::find(state.shown.readings.iter());
+    let streams = StreamedReads::find(state.shown.diagnosis.signals().iter());
     slow.footnotes = wrap(muted(streams.map(|streams| streams.describe())), text_columns(right));
 
     let needs = [clients.height(), writes.height(), calls.height(), slow.height()];
@@ -157,7 +158,7 @@ fn clients(state: &State, text_columns: u16) -> TablePane<'_, ClientLoad> {
         _ => state.mode.has_recorded_data(),
     };
     let unread =
-        if is_earlier { Some(NOT_RECORDED.into()) } else { describe_unread_clients(&state.shown.view) };
+        if is_earlier { Some(NOT_RECORDED.into()) } else { describe_unread_clients(state.shown.evidence()) };
     let name = title("Clients", muted(state.sort_column().is_none().then_some("most bytes first")));
     let mut table = TablePane::from_list(name, columns, list);
     table.if_empty = spans![unread.is_none().then_some("reading")];

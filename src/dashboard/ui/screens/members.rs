@@ -42,7 +42,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
         rows.rows.iter().dedup_by(|a, b| group(a) == group(b)).map(|signal| signal.name).collect_vec();
     let (members, hidden) =
         member_columns(state, text_columns(list).saturating_sub(LABEL_WIDTH), move |signal: &Signal, m| {
-            member_value(&state.shown.readings, m, signal.name, aggregate)
+            member_value(state.shown.diagnosis.signals(), m, signal.name, aggregate)
         });
     let mut columns = vec![
         Column::left("", Priority::High, move |signal: &Signal| {
@@ -64,8 +64,15 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
         Aggregate::Worst => "worst in 1 h",
         Aggregate::SinceStart => "since start",
     };
-    let unusual =
-        state.shown.readings.iter().filter(|r| r.is_unusual()).map(|r| r.signal.name).dedup().count();
+    let unusual = state
+        .shown
+        .diagnosis
+        .signals()
+        .iter()
+        .filter(|r| r.is_unusual())
+        .map(|r| r.signal.name)
+        .dedup()
+        .count();
     let now = join_fitting([Some(format!("{period}, {unusual} unusual").into()), hidden], ", ", list.width);
     let mut table = TablePane::from_list(title("Signals", now), columns, rows);
     if let Some(signal) = selected {
@@ -99,7 +106,7 @@ fn limit(signal: &Signal, severity: Severity, aggregate: Aggregate) -> Option<St
 
 /// Always returns the same number of rows, so that the table does not move.
 fn meaning(state: &State, signal: &Signal, columns: u16) -> Vec<StyledLine> {
-    let mut sentences = explain_values(signal, &state.shown.readings, &state.shown.view);
+    let mut sentences = explain_values(signal, state.shown.diagnosis.signals(), state.shown.evidence());
     // A narrow table has no column for the limits.
     let limits = LIMIT_COLUMNS.iter().filter_map(|&(severity, _)| {
         Some(format!("{} {}", limit_name(severity), limit(signal, severity, state.signals.aggregate)?))

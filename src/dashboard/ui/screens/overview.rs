@@ -73,7 +73,7 @@ impl Grid {
     /// - On a terminal of fewer than 32 rows, the medium layout has the lists above the charts.
     /// - If Storage would leave no room for a chart, Storage and Raft are left out. Members then has the sizes.
     fn new(state: &State, area: Rect) -> Self {
-        let table_rows = to_u16(state.shown.view.members.len().max(1) + 1);
+        let table_rows = to_u16(state.shown.evidence().members.len().max(1) + 1);
         let mut storage_rows = if area.width >= MEDIUM { table_rows.max(RAFT_ROWS) } else { table_rows };
         if spare_rows(state, area, &[table_rows, storage_rows, 1]) < MIN_CHART_ROWS {
             storage_rows = 0;
@@ -188,7 +188,7 @@ fn draw_members_with_sizes(state: &State, area: Rect, surface: &mut Surface) {
 fn draw_members(state: &State, grid: &Grid, surface: &mut Surface) {
     let mut notes = vec![source(state).to_owned()];
     if grid.raft.is_empty()
-        && let Some(term) = state.shown.view.term
+        && let Some(term) = state.shown.evidence().term
     {
         notes.push(format!("term {}", term.0));
     }
@@ -214,7 +214,7 @@ fn draw_storage(state: &State, grid: &Grid, surface: &mut Surface) {
         reclaimable,
         storage::last_column(state, Priority::Essential, last_width),
     ];
-    let largest = state.shown.view.members.iter().filter_map(MemberView::db_size).max();
+    let largest = state.shown.evidence().members.iter().filter_map(MemberView::db_size).max();
     let mut table = members::table(state, title("Storage", largest.map(|size| size.to_string())), columns);
     table.note = spans![storage::size_legend()];
     table.list.has_selection = false;
@@ -227,7 +227,7 @@ fn note_width(pane: Rect, title: &StyledLine) -> u16 {
 
 /// Returns where the values come from. It is empty if the name of a context says that.
 fn source(state: &State) -> &str {
-    if state.shown.view.is_from_prometheus { "from Prometheus" } else { &state.session.endpoints }
+    if state.shown.evidence().is_from_prometheus { "from Prometheus" } else { &state.session.endpoints }
 }
 
 fn signal_of(finding: &Finding) -> Option<&'static Signal> {

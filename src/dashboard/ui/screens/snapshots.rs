@@ -31,7 +31,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     }
     let table = table(state);
     let selected = state.selected_snapshot();
-    let lines = selected.map(|saved| fields(details(state, saved), text_columns(area))).unwrap_or_default();
+    let lines = selected.map_or_default(|saved| fields(details(state, saved), text_columns(area)));
     let [list, below] = stack(state, area, [table.height(), to_u16(lines.len())], 0);
     table.draw(state, list, surface);
     let inner = surface.pane(below, bold(selected.map(|saved| name_of(&saved.path))), "");
@@ -77,7 +77,7 @@ fn table(state: &State) -> TablePane<'_, SavedSnapshot> {
     let mut table = TablePane::from_list(name, columns, state.snapshots());
     table.is_old = |state, saved| saved.metadata.is_none() || state.is_of_other_cluster(saved);
     table.if_empty = match &directory.listing {
-        None if state.shown.view.is_from_prometheus => "not available from Prometheus".into(),
+        None if state.shown.evidence().is_from_prometheus => "not available from Prometheus".into(),
         None => "reading the directory".into(),
         Some(Err(reason)) => styled(reason, CRITICAL),
         Some(Ok(_)) => {
@@ -142,7 +142,7 @@ fn details(state: &State, saved: &SavedSnapshot) -> Vec<(&'static str, StyledLin
         Some(metadata) => {
             let from = metadata.members.iter().find(|m| m.id == Some(metadata.taken_from));
             let from = from.map_or_else(|| metadata.taken_from.to_string(), |m| m.name.clone());
-            let from = state.shown.view.label_of_name(&from);
+            let from = state.shown.evidence().label_of_name(&from);
             let version = metadata.etcd_version.as_ref().map_or_else(String::new, |v| format!(", etcd {v}"));
             fields.push(field("taken", format!("{time} from {from}{version}"), PLAIN));
             let how = match metadata.verified {
@@ -156,7 +156,7 @@ fn details(state: &State, saved: &SavedSnapshot) -> Vec<(&'static str, StyledLin
             }
             let cluster = metadata.cluster_id.map_or_else(|| "unknown".to_owned(), |id| id.to_string());
             let members: Vec<_> =
-                metadata.members.iter().map(|m| state.shown.view.label_of_name(&m.name)).collect();
+                metadata.members.iter().map(|m| state.shown.evidence().label_of_name(&m.name)).collect();
             let other = if saved.is_of_other_cluster { " (another cluster with the same id)" } else { "" };
             fields.push(field("cluster", format!("{cluster}: {}{other}", members.join(", ")), PLAIN));
             // etcd's own checksum does not cover itself, so `sha256sum` prints another one.

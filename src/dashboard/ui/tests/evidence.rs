@@ -63,7 +63,7 @@ pub(super) fn add_load(evidence: &mut ClusterEvidence) {
 }
 
 fn send_next_view(s: &mut State, change: impl FnOnce(&mut ClusterEvidence)) {
-    let mut view = ClusterEvidence::clone(&s.shown.view);
+    let mut view = ClusterEvidence::clone(s.shown.evidence());
     view.at += Duration::from_secs(1);
     change(&mut view);
     update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
@@ -75,7 +75,7 @@ fn loaded() -> State {
 }
 
 fn assert_stored_screens(mut s: State, width: u16, height: u16) {
-    let members = s.shown.view.members.len();
+    let members = s.shown.evidence().members.len();
     for (name, keys) in [("members", "2"), ("load", "3"), ("log", "4"), ("line", "enter")] {
         press(&mut s, keys);
         insta::assert_snapshot!(format!("{name}_of_{members}_{width}x{height}"), text(&mut s, width, height));
@@ -98,7 +98,12 @@ fn seven_members_under_load_match_stored_screens() {
 fn finding_about_load_names_a_busy_client_and_the_key_range_outside_its_line() {
     let mut s = loaded();
     let finding = |s: &State| {
-        s.shown.findings.iter().find(|f| f.shown_pane() == Pane::Clients(ClientOrder::Reads)).unwrap().clone()
+        s.shown
+            .findings()
+            .iter()
+            .find(|f| f.shown_pane() == Pane::Clients(ClientOrder::Reads))
+            .unwrap()
+            .clone()
     };
     let busy = finding(&s);
     assert_eq!(busy.line_details(), ["top client: 10.0.4.17", "slow: list /registry/pods/"]);
@@ -200,7 +205,7 @@ fn evidence_key_opens_each_pane_and_esc_returns() {
         add_load(&mut view);
         let mut s = state(&[view]);
         press(&mut s, "G");
-        let finding = &mut s.shown.findings[0];
+        let finding = &mut s.shown.diagnosis.findings_mut()[0];
         finding.set_pane(pane);
         finding.signal = Some(("round_trip", None));
         let place = |s: &State| (s.screen, s.overlay.is_some(), s.details.is_some());
@@ -295,7 +300,7 @@ fn finding_about_load_blames_no_small_client_and_no_other_requests() {
             view.of_mut(0).log = Some(Arc::new(Ok(log)));
         });
         let finding =
-            s.shown.findings.iter().find(|f| f.shown_pane() == Pane::Clients(ClientOrder::Reads)).unwrap();
+            s.shown.findings().iter().find(|f| f.shown_pane() == Pane::Clients(ClientOrder::Reads)).unwrap();
         assert_eq!(finding.full_line(), finding.line());
     }
 }

@@ -305,7 +305,8 @@ fn charts_agree_with_the_tables_for_twenty_minutes() {
     for second in 0..LENGTH {
         update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view_at(second)))));
         for (_, signal) in CHARTS {
-            let value = |i: usize| Some(s.shown.reading(&s.shown.view.members[i], signal)?.current()?.number);
+            let value =
+                |i: usize| Some(s.shown.reading(&s.shown.evidence().members[i], signal)?.current()?.number);
             tables.entry(signal).or_default().push([0, 1, 2].map(value));
         }
         for size in SIZES.into_iter().filter(|_| second % FRAME_INTERVAL == 0) {

@@ -30,11 +30,11 @@ fn advice_that_can_wait_fills_only_an_empty_pane_and_is_absent_in_the_lab() {
     let has_advice = |s: &mut State| pane_words(&text(s, 120, 40), "Findings").contains("one voter");
     assert!(has_advice(&mut s));
     let mut fragmented = state(&[healthy(1)]);
-    assert!(fragmented.shown.findings.iter().any(|f| f.can_wait) && !has_advice(&mut fragmented));
+    assert!(fragmented.shown.findings().iter().any(|f| f.can_wait) && !has_advice(&mut fragmented));
 
     s.session.lab = true;
     feed(&mut s, 1, cluster_without_findings(1));
-    assert_eq!(s.shown.findings, []);
+    assert_eq!(s.shown.findings(), []);
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn only_the_last_of_two_hung_leaders_was_the_leader() {
     }
     view.leader = None;
     let s = state(&[view]);
-    let of_members = s.shown.findings[0].parts().iter().filter(|f| f.key.rule == RuleId::MemberNotServing);
+    let of_members = s.shown.findings()[0].parts().iter().filter(|f| f.key.rule == RuleId::MemberNotServing);
     let found: Vec<_> =
         of_members.map(|f| (f.line().ends_with("was the leader"), f.next.to_string())).collect();
     assert_eq!(
@@ -156,7 +156,7 @@ fn header_has_the_first_step_and_a_command_only_if_it_is_whole() {
     for (command, is_in_header) in [("ls /end", true), (&long, false)] {
         let mut s = state(&[no_space()]);
         let recover = Change::new("compact it all").by_action(Action::Recover).measured();
-        s.shown.findings[0].next = harmless!("look there")
+        s.shown.diagnosis.findings_mut()[0].next = harmless!("look there")
             .by_shell(command)
             .on("m2")
             .then(recover)
@@ -208,7 +208,7 @@ fn no_step_names_a_plan_that_is_blocked() {
     let mut plans = 0;
     for view in incidents() {
         let mut s = state(&[view]);
-        for finding in s.shown.findings.clone() {
+        for finding in s.shown.diagnosis.clone().findings() {
             let Some(id) = crate::dashboard::state::action_of(&finding.next) else { continue };
             let key = s.keymap.first(id);
             press(&mut s, &key);
@@ -226,7 +226,7 @@ fn nospace_has_no_second_finding_about_space() {
     assert_eq!(views.len(), 24);
     for view in views {
         let s = state(&[view]);
-        let about_space = s.shown.findings.iter().filter(|f| matches!(f.shown_pane(), Pane::Sizes(_)));
+        let about_space = s.shown.findings().iter().filter(|f| matches!(f.shown_pane(), Pane::Sizes(_)));
         assert_eq!(about_space.map(|f| f.key.rule).collect::<Vec<_>>(), [RuleId::AlarmNospace]);
     }
 }
@@ -266,7 +266,7 @@ fn ended_problem_does_not_take_the_row_of_the_worst_finding() {
         let down = if second < 20 { 1 } else { 2 };
         feed(&mut s, second, with_state(cluster_without_findings(3), down, MemberState::Refused, "why"));
     }
-    assert!(s.shown.ended_findings.iter().any(crate::diagnose::Finding::is_problem));
+    assert!(s.shown.diagnosis.just_ended().iter().any(crate::diagnose::Finding::is_problem));
     let shown = text(&mut s, 80, 24);
     assert!(super::pane(&shown, "Findings")[0].contains("m3 refuses connections"), "{shown}");
 }
@@ -288,7 +288,7 @@ fn problem_that_comes_back_has_one_row() {
         let is_down = matches!(second, 10..20 | 30..40);
         feed(&mut s, second, if is_down { with_state(view, 1, MemberState::Refused, "why") } else { view });
     }
-    assert_eq!(s.shown.ended_findings.len(), 2);
+    assert_eq!(s.shown.diagnosis.just_ended().len(), 2);
     let shown = text(&mut s, 200, 50);
     assert_eq!(pane_words(&shown, "Findings").matches('✓').count(), 1, "{shown}");
 }
@@ -309,7 +309,7 @@ fn overview_appears_when_a_member_responds_and_then_stays() {
 fn each_endpoint_that_was_tried_has_its_error() {
     let mut s = state(&[unreachable()]);
     let shown = pane_words(&text(&mut s, 80, 24), "No member");
-    for m in &s.shown.view.members {
+    for m in &s.shown.evidence().members {
         assert!(shown.contains(&m.state_with_detail()), "{shown}");
     }
 }
@@ -339,7 +339,7 @@ fn outage_that_has_ended_is_one_row() {
         };
         feed(&mut s, second, view);
     }
-    let [ended] = s.shown.ended_findings.as_slice() else { panic!("{:#?}", s.shown.ended_findings) };
+    let [ended] = s.shown.diagnosis.just_ended() else { panic!("{:#?}", s.shown.diagnosis.just_ended()) };
     assert_eq!(ended.line(), "the quorum was lost");
     assert!(ended.all_observations().iter().any(|line| *line == "m2 refused connections"), "{ended:#?}");
 }

@@ -34,7 +34,7 @@ fn interrupted(view: &ClusterEvidence) -> State {
 #[test]
 fn no_step_starts_the_defragmentation_again() {
     let action = |s: &State| {
-        let fragmented = s.shown.findings.iter().find(|f| f.kind == FindingKind::Fragmentation).unwrap();
+        let fragmented = s.shown.findings().iter().find(|f| f.kind == FindingKind::Fragmentation).unwrap();
         assert!(fragmented.is_problem());
         fragmented.next.action().cloned()
     };

@@ -23,7 +23,7 @@ const HOT_LOOP: [SampleKey; 5] = [
 
 fn with_keys(keys: &[SampleKey], missed: u64) -> State {
     let mut s = state(&[aws_cluster(3)]);
-    let (at, member) = (s.shown.view.at, s.shown.view.members[1].id.unwrap());
+    let (at, member) = (s.shown.evidence().at, s.shown.evidence().members[1].id.unwrap());
     let (mut counts, mut sizes, mut writes) =
         (GroupSums::new(99, 99), GroupSums::new(99, 99), GroupSums::new(99, 99));
     let (level, mut names) = (KeyLevel::new(b""), Vec::new());
@@ -84,13 +84,13 @@ fn with_keys(keys: &[SampleKey], missed: u64) -> State {
 }
 
 fn poll_after(s: &mut State, seconds: u64) {
-    let view = with_time(aws_cluster(3), s.shown.view.at + Duration::from_secs(seconds));
+    let view = with_time(aws_cluster(3), s.shown.evidence().at + Duration::from_secs(seconds));
     update(s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
 }
 
 fn findings(s: &State) -> Vec<(&str, String)> {
     s.shown
-        .findings
+        .findings()
         .iter()
         .filter(|f| f.is_about_keys())
         .map(|f| (f.key.rule.as_str(), f.line().to_string()))
@@ -217,7 +217,7 @@ fn report_of(keys: &[(&str, &str, u64)], updates: u64) -> WriteReport {
 
 fn with_writes(report: WriteReport) -> State {
     let mut s = with_keys(&HOT_LOOP[4..], 0);
-    s.shown.keys.writes = Some(Arc::new(WriteReport { at: s.shown.view.at, ..report }));
+    s.shown.keys.writes = Some(Arc::new(WriteReport { at: s.shown.evidence().at, ..report }));
     poll_after(&mut s, 1);
     s
 }
@@ -257,11 +257,11 @@ fn findings_name_large_writes_encrypted_writes_and_fights() {
 #[test]
 fn kept_writes_name_the_writer_only_under_nospace() {
     let mut s = with_keys(&HOT_LOOP[4..], 0);
-    let kept = WriteReport { at: s.shown.view.at, ..report_of(&[("pods/a/1", "hot", 100_000)], 30) };
+    let kept = WriteReport { at: s.shown.evidence().at, ..report_of(&[("pods/a/1", "hot", 100_000)], 30) };
     Arc::make_mut(s.shown.keys.sizes.as_mut().unwrap()).kept_writes = Some(kept);
     poll_after(&mut s, 1);
     assert_eq!(findings(&s), []);
-    let mut view = with_time(aws_cluster(3), s.shown.view.at + Duration::from_secs(1));
+    let mut view = with_time(aws_cluster(3), s.shown.evidence().at + Duration::from_secs(1));
     let member = view.members[0].id.unwrap();
     view.alarms.push(Alarm { member, kind: AlarmKind::NoSpace });
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
@@ -301,12 +301,12 @@ fn high_write_rate_leads_to_the_screen_without_a_watch() {
     for (rate, is_found) in [(100, false), (400, true)] {
         let mut s = state(&[aws_cluster(3)]);
         for second in 1..60 {
-            let mut view = with_time(aws_cluster(3), s.shown.view.at + Duration::from_secs(1));
+            let mut view = with_time(aws_cluster(3), s.shown.evidence().at + Duration::from_secs(1));
             view.members[0].status_at = Some(view.at);
             view.members[0].status.as_mut().unwrap().revision.0 += u64::cast_signed(second * rate);
             update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
         }
-        let about_load = s.shown.findings.iter().filter(|f| f.needs_clients());
+        let about_load = s.shown.findings().iter().filter(|f| f.needs_clients());
         let found: Vec<_> = about_load.map(|f| (f.key.rule.as_str(), f.line().to_string())).collect();
         assert_eq!(found == [("unusual_signal", "the cluster commits writes at 400/s".to_owned())], is_found);
         press(&mut s, "e");

@@ -82,18 +82,18 @@ fn latency_matches_stored_screens() {
 #[test]
 fn slow_disk_is_shown_with_its_latency_and_next_step() {
     let s = slow_disk();
-    let worst = &s.shown.findings[0];
-    assert_eq!(name_of(worst), "fsync", "{:#?}", s.shown.findings);
-    let names: Vec<_> = s.shown.findings.iter().flat_map(Finding::parts).map(name_of).collect();
+    let worst = &s.shown.findings()[0];
+    assert_eq!(name_of(worst), "fsync", "{:#?}", s.shown.findings());
+    let names: Vec<_> = s.shown.findings().iter().flat_map(Finding::parts).map(name_of).collect();
     assert!(names.contains(&"call_time KV/Put"), "{names:?}");
-    let fsync = s.shown.findings.iter().find(|f| name_of(f) == "fsync").unwrap();
+    let fsync = s.shown.findings().iter().find(|f| name_of(f) == "fsync").unwrap();
     assert!(fsync.line().starts_with("fsync takes about 1.0 s on ip-10-0-161-48"), "{fsync:?}");
 }
 
 #[test]
 fn member_keeps_its_place_in_the_sentence_of_a_finding() {
     let mut s = measured(3, 5, |view| view.leader = view.members[1].id);
-    let line = s.shown.findings[0].line_without_times();
+    let line = s.shown.findings()[0].line_without_times();
     assert!(matches!(line.parts(), [.., Part::Place(_), Part::Detail(_), Part::Words(_)]), "{line:?}");
     let shown = text(&mut s, 200, 50);
     assert!(pane_words(&shown, "Findings").contains(&line.to_string()), "{shown}");
@@ -105,7 +105,7 @@ fn slow_member_of_seven_follows_the_leader_and_keeps_its_column() {
         let [fast, slow] = [5, 1].map(|index| view.members[index].metrics.clone());
         (view.members[1].metrics, view.members[5].metrics) = (fast, slow);
     });
-    let slow = s.shown.view.members[5].label();
+    let slow = s.shown.evidence().members[5].label();
     assert_eq!(s.members().rows[1].label(), slow);
     for keys in ["2", "n n n n n n"] {
         press(&mut s, keys);
@@ -135,7 +135,7 @@ fn evidence_of_a_finding_has_its_limit_on_a_small_terminal() {
     for (rule, parts) in
         [("fsync", ["WAL fsync p99", "┈ critical 1.0 s"]), ("fragmented", ["DB size", "┈ 50% of db"])]
     {
-        let is_shown = (0..s.shown.findings.len()).any(|_| {
+        let is_shown = (0..s.shown.findings().len()).any(|_| {
             press(&mut s, "f");
             name_of(&s.charts.evidence.as_ref().unwrap().finding) == rule
         });

@@ -9,7 +9,7 @@ use crate::ops::journal::other_operation::LockStatus;
 use crate::testing::lock_of_alice;
 
 fn feed(s: &mut State, mut evidence: ClusterEvidence) {
-    evidence.at = s.shown.view.at + Duration::from_secs(1);
+    evidence.at = s.shown.evidence().at + Duration::from_secs(1);
     let now = evidence.at;
     for m in evidence.members.iter_mut().filter(|m| m.state.is_responding()) {
         m.status_requested_at = Some(now);
@@ -157,7 +157,7 @@ fn second_dashboard_shows_the_progress_of_the_first() {
         (0, "pending", 1_311, "null".into(), "null"),
     ];
     let mut steps = steps.into_iter().map(|(i, state, before, started_at, ms)| {
-        let member = serde_json::to_string(&s.shown.view.members[i].id).unwrap();
+        let member = serde_json::to_string(&s.shown.evidence().members[i].id).unwrap();
         let (before, after): (u64, u64) = (before << 20, 281 << 20);
         format!(r#"{{"member":{member},"state":"{state}","before":{before},"after":{after},"started_at":{started_at},"duration_ms":{ms}}}"#)
     });

@@ -351,7 +351,7 @@ fn replacement_shows_the_quorums_and_then_how_to_start_the_member() {
     press(&mut s, "esc");
     let mut started = aws_cluster(3);
     started.members[2].learner = true;
-    s.shown.view = started.into();
+    *s.shown.diagnosis.evidence_mut() = started.into();
     assert!(!text(&mut s, 120, 40).contains("--initial-cluster"));
 }
 
@@ -424,7 +424,7 @@ fn selected_member_gets_the_typed_peer_url() {
     update(&mut s, Message::Paste("ip-10-0-161-48".into()));
     press(&mut s, "enter");
     let (step, id) =
-        (&s.shown.operations.running().unwrap().plan.steps[0], s.shown.view.members[1].id.unwrap());
+        (&s.shown.operations.running().unwrap().plan.steps[0], s.shown.evidence().members[1].id.unwrap());
     assert_eq!(step.etcdctl, format!("etcdctl member update {id} --peer-urls=https://10.0.0.4:2380"));
 }
 

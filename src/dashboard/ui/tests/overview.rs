@@ -65,18 +65,21 @@ fn members_storage_and_alarms_are_visible_at_80x24_in_every_state() {
         let shown = text(&mut s, 80, 24);
         let members = shown.lines().filter(|line| line.contains(" 4,000,000,000")).collect_vec();
         assert_eq!(members.len(), count, "{shown}");
-        for (line, m) in members.iter().zip(&s.shown.view.members) {
-            let has_alarm = m.state.is_healthy() && !s.shown.view.alarms.is_empty();
+        for (line, m) in members.iter().zip(&s.shown.evidence().members) {
+            let has_alarm = m.state.is_healthy() && !s.shown.evidence().alarms.is_empty();
             assert!(line.contains(if has_alarm { "✖ " } else { m.state.label() }), "{shown}");
             assert_eq!(line.contains('★'), m.role == Role::Leader, "{shown}");
         }
         assert_eq!([shown.matches("45 MiB  150 MiB").count(), bars(&shown).len()], [count; 2], "{shown}");
         let alarms = pane_words(&shown, "Alarms");
-        assert!(s.shown.view.alarms.iter().all(|alarm| alarms.contains(alarm.kind.as_str())), "{shown}");
+        assert!(
+            s.shown.evidence().alarms.iter().all(|alarm| alarms.contains(alarm.kind.as_str())),
+            "{shown}"
+        );
         for key in ["c compact", "d defrag", "D defrag all"] {
             assert_eq!(
                 shown.lines().last().unwrap().contains(key),
-                activity != "operation" && !s.shown.verdict.kind.is_incident(),
+                activity != "operation" && !s.shown.verdict().kind.is_incident(),
                 "{key}:\n{shown}"
             );
         }
@@ -206,7 +209,7 @@ fn finding_that_compares_members_changes_no_state() {
     view.members[2].status.as_mut().unwrap().db_quota = Some(Bytes(1 << 30));
     let mut s = state(&[view]);
     let shown = text(&mut s, 80, 24);
-    assert_eq!(s.shown.findings[0].key.rule, crate::diagnose::RuleId::QuotaSetting);
+    assert_eq!(s.shown.findings()[0].key.rule, crate::diagnose::RuleId::QuotaSetting);
     assert_eq!(pane_words(&shown, "Members").matches("● ok").count(), 3, "{shown}");
 }
 

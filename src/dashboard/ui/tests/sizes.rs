@@ -112,7 +112,7 @@ fn screens_are_drawn_at_any_size() {
             draw_at(&every_size(), &format!("{screen:?}, coached: {coached}"), &mut s);
         }
     }
-    for _ in 0..s.shown.findings.len() {
+    for _ in 0..s.shown.findings().len() {
         s.display.size = (80, 24);
         press(&mut s, "f z");
         for (width, height) in [(40, 12), (49, 13), (80, 24), MAX_SIZE] {

@@ -124,7 +124,7 @@ fn header_counts_a_snapshot_in_another_directory() {
     let mut s = state(&[crate::testing::cluster_without_findings(3)]);
     s.shown.snapshots.listing = Some(Ok(crate::snapshot::DirectoryListing::default()));
     assert!(text(&mut s, 120, 40).contains("last snapshot: none known"));
-    s.shown.operations.history.snapshots_elsewhere = vec![saved_elsewhere(s.shown.view.at)];
+    s.shown.operations.history.snapshots_elsewhere = vec![saved_elsewhere(s.shown.evidence().at)];
     let screen = text(&mut s, 120, 40);
     assert!(screen.contains("last snapshot: just now, in another directory"), "{screen}");
 }
@@ -141,11 +141,11 @@ fn finding_about_backups_counts_a_snapshot_in_another_directory() {
         send_view(&mut s, view.clone(), 0);
         s
     };
-    let action = |s: &State| s.shown.findings[0].next.action().cloned();
+    let action = |s: &State| s.shown.findings()[0].next.action().cloned();
     assert_ne!(action(&with_snapshot(6, false)), Some(Action::SaveSnapshot));
     let old = with_snapshot(27, false);
     assert_eq!(action(&old), Some(Action::SaveSnapshot));
-    assert!(old.shown.findings[0].line().to_string().contains("/backups/new.db"));
+    assert!(old.shown.findings()[0].line().to_string().contains("/backups/new.db"));
     let mut modified = with_snapshot(6, true);
     press(&mut modified, "e v");
     assert_eq!(modified.shown.snapshots.verifying.map(|(path, _)| path), Some("/backups/new.db".into()));

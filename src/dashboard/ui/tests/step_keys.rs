@@ -45,7 +45,7 @@ fn all_actions() -> [Action; 15] {
 }
 
 fn id(s: &State, index: usize) -> MemberId {
-    s.shown.view.members[index].id.unwrap()
+    s.shown.evidence().members[index].id.unwrap()
 }
 
 fn request(s: &State) -> Option<&PlanRequest> {
@@ -97,12 +97,12 @@ fn advise(s: &mut State, action: Action, severity: Severity) {
     let mut finding = notices::example(severity, "a problem", next, &[]);
     finding.key.member = Some(id(s, 1));
     finding.members = vec![MemberKey::Id(id(s, 1))];
-    s.shown.findings = vec![finding];
+    *s.shown.diagnosis.findings_mut() = vec![finding];
 }
 
 /// Presses the key that the screen has before the step. Returns `false` if it has none.
 fn press_named_key(s: &mut State) -> bool {
-    let Some(key) = current_steps(s, &s.shown.findings[0]).1 else { return false };
+    let Some(key) = current_steps(s, &s.shown.findings()[0]).1 else { return false };
     let shown = text(s, 80, 24);
     assert!(shown.contains(&format!("press {key}: ")), "{shown}");
     press(s, &key);
@@ -157,8 +157,8 @@ fn selection_wins_only_if_the_user_has_moved_it_since_the_advice() {
             view.members[index].status.as_mut().unwrap().leader = view.leader;
         }
     });
-    let advice = Action::MoveLeader(start.shown.view.members[0].argument());
-    assert_eq!(start.shown.findings[0].next.action(), Some(&advice));
+    let advice = Action::MoveLeader(start.shown.evidence().members[0].argument());
+    assert_eq!(start.shown.findings()[0].next.action(), Some(&advice));
     for (keys, member) in [
         ("", 0),
         ("8 1 S 2 j", 0),
@@ -191,7 +191,8 @@ fn key_of_two_findings_stands_only_at_the_step_that_it_does() {
     };
     let mut s = state(&[healthy(3)]);
     // The list has advice that can wait at its end.
-    s.shown.findings = vec![finding(0, true), finding(7, false), finding(7, false), finding(9, false)];
+    *s.shown.diagnosis.findings_mut() =
+        vec![finding(0, true), finding(7, false), finding(7, false), finding(9, false)];
     press(&mut s, "e");
     let shown = text(&mut s, 120, 40);
     assert_eq!(
@@ -236,7 +237,7 @@ fn step_of_nospace_does_not_disarm_corrupt() {
             status.db_size_in_use = status.db_size;
         }
         let s = state(&[view]);
-        let finding = s.shown.findings.iter().find(|f| f.kind == FindingKind::Alarm(AlarmKind::NoSpace));
+        let finding = s.shown.findings().iter().find(|f| f.kind == FindingKind::Alarm(AlarmKind::NoSpace));
         assert_eq!(finding.unwrap().next.action(), action, "{alarms:?}");
     }
 }
@@ -244,7 +245,7 @@ fn step_of_nospace_does_not_disarm_corrupt() {
 #[test]
 fn key_after_a_deletion_keeps_no_revision_only_while_the_screen_says_so() {
     let mut start = state(&[healthy(3)]);
-    let plan = defrag_plan(&start.shown.view, &PlanRequest::Delete(delete_request(b"jobs/")));
+    let plan = defrag_plan(start.shown.evidence(), &PlanRequest::Delete(delete_request(b"jobs/")));
     let mut operation = Operation::new(plan, test_time());
     for (_, step) in &mut operation.steps {
         *step = StepState::Ended(StepOutcome::Done, StepStats::default());
@@ -259,7 +260,7 @@ fn key_after_a_deletion_keeps_no_revision_only_while_the_screen_says_so() {
         let shown = text(&mut s, 160, 40);
         assert_eq!(shown.contains("c compact (keep 0)"), keeps_none, "{shown}");
         press(&mut s, "c");
-        let keep = if keeps_none { 0 } else { s.shown.view.revisions_to_keep() };
+        let keep = if keeps_none { 0 } else { s.shown.evidence().revisions_to_keep() };
         assert_eq!(keep == 0, keeps_none);
         assert_eq!(request(&s), Some(&PlanRequest::Compact(KeepRevisions::Last(keep))), "{shown}");
     }

@@ -37,7 +37,7 @@ pub fn possible_key(state: &State, id: ActionId) -> Option<String> {
 
 /// Like [`hint`]. The result is empty if the action is not possible now.
 pub fn action_hint(state: &State, id: ActionId, effect: impl IntoLine) -> StyledLine {
-    possible_key(state, id).map(|key| hint(key, effect)).unwrap_or_default()
+    possible_key(state, id).map_or_default(|key| hint(key, effect))
 }
 
 /// Returns a text such as `j k scroll`, with the current key bindings.

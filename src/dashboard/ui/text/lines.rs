@@ -41,7 +41,7 @@ impl<T: AsRef<str> + ?Sized> IntoLine for &T {
 
 impl<T: IntoLine> IntoLine for Option<T> {
     fn into_line(self) -> StyledLine {
-        self.map(T::into_line).unwrap_or_default()
+        self.map_or_default(T::into_line)
     }
 }
 

@@ -18,18 +18,18 @@ pub fn member_style(state: &State, id: Option<MemberId>) -> Style {
 }
 
 pub fn name_of(state: &State, id: MemberId) -> StyledLine {
-    styled(state.shown.view.name_of(id), member_style(state, Some(id)))
+    styled(state.shown.evidence().name_of(id), member_style(state, Some(id)))
 }
 
 /// Returns a text in the colour of the member with this short name, if there is one.
 pub fn by_label(state: &State, label: &str) -> StyledLine {
-    let member = state.shown.view.members.iter().find(|m| m.label() == label);
+    let member = state.shown.evidence().members.iter().find(|m| m.label() == label);
     styled(label, member_style(state, member.and_then(|m| m.id)))
 }
 
 /// Returns the short name of a member, cut to `columns`.
 pub fn name(state: &State, m: &MemberView, columns: u16) -> StyledLine {
-    styled(fit_name(&state.shown.view.members, &m.label(), columns), member_style(state, m.id))
+    styled(fit_name(&state.shown.evidence().members, &m.label(), columns), member_style(state, m.id))
 }
 
 /// Returns the mark of the leader or of a learner, which follows its name.
@@ -54,7 +54,7 @@ fn fit_name(members: &[MemberView], label: &str, columns: u16) -> String {
 
 /// Returns the width of the longest name. Names get more space if they are addresses.
 pub fn names_width(state: &State) -> u16 {
-    let members = &state.shown.view.members;
+    let members = &state.shown.evidence().members;
     let max = if members.iter().all(|m| m.name.is_empty()) { 34 } else { MAX_NAME_WIDTH };
     members.iter().map(|m| width(&m.label().into())).max().unwrap_or(0).clamp(5, max)
 }
@@ -80,7 +80,7 @@ pub fn render(state: &State, sentence: &Sentence) -> StyledLine {
 
 /// Like [`render`], for a text of an operation. Files and the lock have full names.
 pub fn render_stored(state: &State, sentence: impl Into<Sentence>) -> StyledLine {
-    render(state, &sentence.into().with_short_names(&state.shown.view))
+    render(state, &sentence.into().with_short_names(state.shown.evidence()))
 }
 
 /// Leaves out the details that do not fit. It cuts only a headline that is too long.
@@ -93,7 +93,7 @@ pub fn shown_state(state: &State, m: &MemberView) -> (Mark, &'static str) {
     if is_defragmenting(state, m) {
         return (Mark::Running, MemberState::Defragmenting.label());
     }
-    match member_problem(&state.shown.view, &state.shown.findings, m) {
+    match member_problem(state.shown.evidence(), state.shown.findings(), m) {
         Some((severity, label)) => (severity.into(), label),
         None => (m.state.into(), state.shown.state_label(m)),
     }
@@ -104,7 +104,8 @@ pub fn is_polled_state_shown(state: &State, m: &MemberView) -> bool {
     if is_defragmenting(state, m) {
         return m.state == MemberState::Defragmenting;
     }
-    member_problem(&state.shown.view, &state.shown.findings, m).is_none() && !state.shown.view.is_gap()
+    member_problem(state.shown.evidence(), state.shown.findings(), m).is_none()
+        && !state.shown.evidence().is_gap()
 }
 
 /// A poll shows a defragmentation only after its timeout. This process knows its own one from the start.

@@ -63,8 +63,8 @@ pub fn span_title(state: &State) -> String {
 /// Returns whether the charts of `live` can show an earlier observation.
 /// The live history has no removed members. Its times also move when the clock is set.
 fn can_show(live: &Observation, earlier: &Observation) -> bool {
-    let mut ids = earlier.view.members.iter().filter_map(|m| m.id);
-    live.clock_ahead == earlier.clock_ahead && ids.all(|id| live.view.member(id).is_some())
+    let mut ids = earlier.evidence().members.iter().filter_map(|m| m.id);
+    live.clock_ahead == earlier.clock_ahead && ids.all(|id| live.evidence().member(id).is_some())
 }
 
 /// Returns the half cells from `first` to `last`, as far as they exist.
@@ -103,10 +103,10 @@ impl<'a> TimeAxis<'a> {
         let end = Timestamp::from_millisecond(end).unwrap_or(data.display_time);
         let cell = Duration::from_millis(cell);
         let ends = [data.display_time.checked_sub(span).unwrap_or(end), data.display_time];
-        let is_from_prometheus = data.view.is_from_prometheus;
+        let is_from_prometheus = data.evidence().is_from_prometheus;
         Self {
             history: data.history(),
-            readings: &data.readings,
+            readings: data.diagnosis.signals(),
             is_from_prometheus,
             cursor: None,
             end,

@@ -38,6 +38,35 @@ fn cause_of_an_error_depends_on_who_speaks() {
 }
 
 #[test]
+fn rejected_client_has_the_cause_of_its_error() {
+    for (error, cause) in [
+        ("tls: first record does not look like a TLS handshake", Cause::ClientScheme),
+        ("remote error: tls: bad certificate", Cause::ClientDistrusts),
+        ("tls: client didn't provide a certificate", Cause::ClientWithoutCertificate),
+        ("x509: certificate signed by unknown authority", Cause::ClientOfOtherCa),
+        ("x509: certificate has expired", Cause::ClientCertificate),
+        ("x509: certificate specifies an incompatible key usage", Cause::ClientKeyUsage),
+        ("tls: client offered only unsupported versions: [301]", Cause::ClientProtocol),
+    ] {
+        assert_eq!(classify("rejected connection on client endpoint", error), Some(cause), "{error}");
+    }
+}
+
+#[test]
+fn exit_has_the_cause_of_its_message() {
+    for (message, cause) in [
+        ("no space left on device", Cause::DiskFull),
+        ("error listing data dir: /d", Cause::FileError),
+        ("couldn't find local name a", Cause::NotInInitialCluster),
+        ("flag provided but not defined: -b", Cause::UnknownFlag),
+        ("listen tcp 10.9.9.9:2380: bind: cannot assign requested address", Cause::AddressMissing),
+        ("open /k: no such file or directory", Cause::MissingFile),
+    ] {
+        assert_eq!(classify_exit(message, ""), Some(cause), "{message}");
+    }
+}
+
+#[test]
 fn message_is_found_after_a_package_or_an_id_and_if_it_is_cut() {
     for (message, cause) in [
         ("wal: sync duration of 2s, expected less than 1s", Cause::SlowDisk),

@@ -147,7 +147,7 @@ impl GroupTable {
         let root = host.path(CGROUP_ROOT);
         let known = self.0.keys().cloned().collect_vec();
         for (group, usage) in &mut self.0 {
-            let own_processes = by_group.get(group).map(Vec::as_slice).unwrap_or_default();
+            let own_processes = by_group.get(group).map_or_default(Vec::as_slice);
             if uptime.saturating_sub(usage.details.read_at) > MAX_DETAILS_AGE {
                 usage.details = GroupDetails::read(group, host, uptime);
             }

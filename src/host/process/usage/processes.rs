@@ -168,7 +168,7 @@ fn read_disk_counters(directory: &Path) -> Option<Work> {
 
 impl ProcessSample {
     fn new(pid: u32, counters: ProcessCounters, before: Option<Self>) -> Self {
-        let mut counted = before.as_ref().map(|old| old.counted).unwrap_or_default();
+        let mut counted = before.as_ref().map_or_default(|old| old.counted);
         let increase = counters.total().since(counted);
         counted += increase;
         let ProcessCounters { directory, stat, disk } = counters;

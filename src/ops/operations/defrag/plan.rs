@@ -95,7 +95,7 @@ impl<'a> PlanBuilder<'a> {
             return Selection::Skip(sentence!("{}: etcd does not defragment learners", m));
         }
         if m.is_hidden() && options.members.is_empty() {
-            let detail = m.detail.as_ref().map(|detail| format!(": {detail}")).unwrap_or_default();
+            let detail = m.detail.as_ref().map_or_default(|detail| format!(": {detail}"));
             return Selection::Skip(sentence!("{}: not reachable from this host{detail}", m));
         }
         if !m.state.is_responding() {
@@ -214,8 +214,8 @@ impl<'a> PlanBuilder<'a> {
             return self.hidden_voter_checks(targets);
         }
         self.voter_health_check();
-        let leader = view.leader.map(|id| Sentence::from(view.named(id))).unwrap_or_default();
-        let term = view.term.map(|term| format!(", term {}", term.0)).unwrap_or_default();
+        let leader = view.leader.map_or_default(|id| Sentence::from(view.named(id)));
+        let term = view.term.map_or_default(|term| format!(", term {}", term.0));
         self.require(has_leader(view, self.plan.cluster), sentence!("one leader, {}{term}", leader));
         self.voter_lag_check();
         self.require(no_corrupt(view), "no CORRUPT alarm");

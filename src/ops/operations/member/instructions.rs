@@ -50,7 +50,7 @@ pub(super) fn instructions(evidence: &ClusterEvidence, new: &NewMember) -> Vec<G
     ]
     .map(|(flag, value)| (flag, shell_quoted(&value)));
     let leader_status = evidence.leader.and_then(|id| evidence.member(id)?.status.as_ref());
-    let version = leader_status.map(|s| format!(" {}", s.version)).unwrap_or_default();
+    let version = leader_status.map_or_default(|s| format!(" {}", s.version));
     let mut lines = vec![Text(if row.can_inspect_host {
         sentence!("On the host of {}: stop etcd, move its data aside, start etcd{version} with:", &name)
     } else {

@@ -142,7 +142,7 @@ impl MemberRestore {
                     .by_shell(self.command_without_static_pods())
                     .only_if("when both pods have stopped"),
             )
-            .then(before_start.map(|text| Change::new(text).measured()).unwrap_or_default())
+            .then(before_start.map_or_default(|text| Change::new(text).measured()))
             .then(Change::new(format!("move {ETCD} back, and {API_SERVER} when all members run")).measured())
     }
 

@@ -36,7 +36,7 @@ impl ManualRecovery {
         let row = self.installation.row();
         let mut checks = RestoreChecks::default();
         let evidence = self.collect_evidence().await;
-        checks.copies = evidence.as_ref().map(list_copies).unwrap_or_default();
+        checks.copies = evidence.as_ref().map_or_default(list_copies);
         let mut notes = RestoreNotes::default();
         let mut next = NextStep::from(self.manual);
         if let Some(evidence) = &evidence {
@@ -59,7 +59,7 @@ impl ManualRecovery {
         }
         let reason = Refusal::new(format!("etcdtop does not replace the data of {}", row.name), next);
         checks.all.push(PreflightCheck::from_refusal(reason.clone()));
-        let member = evidence.map(|evidence| evidence.own.name.raw().to_owned()).unwrap_or_default();
+        let member = evidence.map_or_default(|evidence| evidence.own.name.raw().to_owned());
         let data_dir = self.installation.data_dir.as_deref().or(row.data_dir.map(Path::new));
         (RestoreReport::of_plan(member, data_dir.unwrap_or(Path::new("")), notes, &checks), reason)
     }

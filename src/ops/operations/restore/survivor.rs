@@ -99,7 +99,7 @@ impl Survivor {
         // A member that was never started has no data, and its URL may be wrong.
         others.retain(|m| !m.name.is_empty());
         others.sort_by(|a, b| a.name.cmp(&b.name));
-        let moved = setup.map(|setup| setup.members_after_move(&member)).unwrap_or_default();
+        let moved = setup.map_or_default(|setup| setup.members_after_move(&member));
         Ok(Self { member, others, file, is_resumed, member_count, data: report, is_received, moved })
     }
 

@@ -406,7 +406,7 @@ impl MemberRestore {
         let host = HostFiles::this();
         let stored = stored_setups(&host).find(|setup| has_data_dir(setup, &self.data.path));
         let setup = stored.or_else(|| container_with_data(&host, &self.data.path));
-        let mut installation = setup.map(|setup| setup.installation()).unwrap_or_default();
+        let mut installation = setup.map_or_default(|setup| setup.installation());
         if let Some(chosen) = self.request.installation
             && chosen.row().repairs == Repairs::Etcdtop
         {

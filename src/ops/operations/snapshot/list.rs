@@ -167,7 +167,7 @@ pub fn context_of(evidence: &ClusterEvidence) -> Option<&str> {
 pub fn name_in_metadata(evidence: &ClusterEvidence) -> String {
     match context_of(evidence) {
         Some(context) => context.to_owned(),
-        None => evidence.cluster_id.map(ClusterId::short_name).unwrap_or_default(),
+        None => evidence.cluster_id.map_or_default(ClusterId::short_name),
     }
 }
 

@@ -254,7 +254,7 @@ fn hazard_that_has_ended_warns_for_five_minutes() {
             }
             view.at += Duration::from_secs(seconds.saturating_sub(60));
             view.members[1].metrics_at = Some(view.at);
-            let findings = diagnoser.follow(&view, &Sources::default()).just_ended(view.at);
+            let findings = diagnoser.follow(&view, &Sources::default()).just_ended().to_vec();
             let input = PlanInput { findings, ..PlanInput::new(&view, "prod", "k") };
             let found = find_hazards(&input).into_iter().find(|found| found.hazard == hazard);
             assert!(seconds != 180 || found.as_ref().unwrap().refusal.to_string().contains(text));
@@ -338,7 +338,7 @@ fn member_with_an_unknown_lag_is_needed_for_the_quorum() {
 
 #[test]
 fn closed_peer_url_needs_no_check_by_the_engine() {
-    for Cell { own, other } in Column::iter().map(|column| Hazard::ClosedPeerUrl.cell(column)) {
+    for Cell { own, other } in Column::iter().map(|column| cell(Hazard::ClosedPeerUrl, column)) {
         assert!(own.max(other) < Response::Block);
     }
 }

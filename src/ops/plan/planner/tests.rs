@@ -6,10 +6,10 @@ use strum::IntoEnumIterator;
 use crate::advice::installation::word_check::assert_fit;
 use crate::advice::installation::{Procedure, Repairs};
 use crate::model::installation::InstallationKind;
-use crate::model::{ClusterEvidence, MemberState};
+use crate::model::{Bytes, ClusterEvidence, MemberState};
 use crate::ops::operations::member::{MemberRequest, NewMember};
-use crate::ops::plan::{CheckResult, Plan, PlanRequest};
-use crate::testing::{cluster_without_findings, replace_request, with_state};
+use crate::ops::plan::{CheckResult, DefragOptions, Plan, PlanRequest};
+use crate::testing::{cluster_without_findings, defrag_plan, healthy, replace_request, with_state};
 
 fn requests(evidence: &ClusterEvidence) -> Vec<PlanRequest> {
     let member = evidence.members[2].id.unwrap();
@@ -132,5 +132,23 @@ fn replacement_without_a_quorum_names_the_recovery_that_works_there() {
         };
         assert!(line.contains(expected), "{kind}: {line}");
         assert_eq!(line.contains("recover quorum"), kind.row().repairs == Repairs::Etcdtop, "{kind}: {line}");
+    }
+}
+
+/// The finding about free pages advises a defragmentation for each of these sizes.
+#[test]
+fn rolling_defragmentation_leaves_out_no_member_with_many_free_pages() {
+    for (mib, of_quota, used) in
+        itertools::iproduct!([16, 64, 2_048, 8_192], [55, 72, 85, 97], [1, 3, 30, 49])
+    {
+        let mut view = healthy(3);
+        let db_size = (mib << 20) * of_quota / 100;
+        for status in view.members.iter_mut().filter_map(|m| m.status.as_mut()) {
+            status.db_quota = Some(Bytes(mib << 20));
+            status.db_size = Some(Bytes(db_size));
+            status.db_size_in_use = Some(Bytes(db_size * used / 100));
+        }
+        let plan = defrag_plan(&view, &PlanRequest::Defragment(DefragOptions::default()));
+        assert_eq!(plan.steps.iter().filter_map(|s| s.action.defragmented_member()).count(), 3);
     }
 }

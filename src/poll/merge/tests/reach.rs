@@ -1,7 +1,6 @@
 //! Members that this host cannot reach, and endpoints that lead to several members.
 
 use super::*;
-use crate::model::cluster::event;
 
 /// Returns a scrape of `member` with its connections to peers.
 fn scrape(member: u64, peers: &[(u64, bool)]) -> ReportBody {
@@ -47,8 +46,10 @@ fn reconnect_to_another_member_removes_no_member() {
     let after = w.view();
     assert_eq!(after.member_count(), 3, "{after:#?}");
     let events = |before: &ClusterEvidence, after: &ClusterEvidence| {
-        let events = event::diff_views(before, after, (&assess_cluster(before), &assess_cluster(after)));
-        events.into_iter().map(|e| e.line).filter(|l| l.contains("removed")).collect::<Vec<_>>()
+        crate::diagnose::describe_changes(before, after)
+            .into_iter()
+            .filter(|l| l.contains("removed"))
+            .collect::<Vec<_>>()
     };
     assert_eq!(events(&before, &after), [""; 0]);
     // The same holds for a view without a member list.

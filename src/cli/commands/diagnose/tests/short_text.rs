@@ -9,7 +9,7 @@ use crate::cli::commands::diagnose::DiagnosisReport;
 use crate::cli::commands::diagnose::findings::has_short_steps;
 use crate::cli::output::{StreamStyle, TextReport};
 use crate::dashboard::state::Keymap;
-use crate::diagnose::notices::{self, RemainingSteps};
+use crate::diagnose::notices;
 use crate::diagnose::{Finding, FindingKind, RuleId};
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::{ClusterEvidence, MemberState, Severity};
@@ -24,11 +24,11 @@ fn warnings(report: &DiagnosisReport<'_>, f: &Finding) -> Vec<String> {
     let mut texts = vec![f.line().to_string()];
     if f.severity == Severity::Critical {
         let mut steps = TextReport::default();
-        steps.steps(&f.next, &report.view.connection);
+        steps.steps(&f.next, &report.evidence().connection);
         texts.push(steps.render(StreamStyle::default()));
         texts.extend(format_copies(f.next.copies(), false));
         // Members that refuse connections share one row.
-        let refusing = report.view.members.iter().filter(|m| m.state == MemberState::Refused);
+        let refusing = report.evidence().members.iter().filter(|m| m.state == MemberState::Refused);
         let refusals: Vec<_> = refusing.map(|m| m.describe_state().to_string()).collect();
         let observations = f.all_observations().into_iter().map(|line| line.to_string());
         texts.extend(observations.filter(|line| !refusals.iter().any(|start| line.starts_with(start))));
@@ -40,7 +40,7 @@ fn warnings(report: &DiagnosisReport<'_>, f: &Finding) -> Vec<String> {
 fn assert_no_warning_needs_explain(report: &DiagnosisReport<'_>) {
     let [short, explained] =
         [false, true].map(|explain| report.text(explain, None, None).render(StreamStyle::default()));
-    for text in report.findings.iter().flat_map(|f| warnings(report, f)) {
+    for text in report.findings().iter().flat_map(|f| warnings(report, f)) {
         assert!(explained.contains(&text), "{text:?}:\n{explained}");
         assert!(short.contains(&text), "{text:?}:\n{short}");
     }
@@ -53,7 +53,7 @@ fn short_report_of_each_recorded_state_has_each_warning() {
     for file in recorded_states() {
         let report = report(&keys, &recorded_views(&file));
         assert_no_warning_needs_explain(&report);
-        critical += report.findings.iter().filter(|f| f.severity == Severity::Critical).count();
+        critical += report.findings().iter().filter(|f| f.severity == Severity::Critical).count();
     }
     assert!(critical > 40, "{critical}");
 }
@@ -81,8 +81,8 @@ fn data_that_a_reboot_deletes_is_named_in_each_recorded_incident() {
         let views: Vec<_> = recorded_views(&file).into_iter().map(with_data_on_tmpfs).collect();
         let report = report(&keys, &views);
         assert_no_warning_needs_explain(&report);
-        let is_found = report.findings.iter().any(|f| f.key.rule == RuleId::NotDurable);
-        incidents += usize::from(is_found && report.findings[0].severity == Severity::Critical);
+        let is_found = report.findings().iter().any(|f| f.key.rule == RuleId::NotDurable);
+        incidents += usize::from(is_found && report.findings()[0].severity == Severity::Critical);
     }
     assert!(incidents > 10, "{incidents}");
 }
@@ -110,8 +110,8 @@ fn report_that_is_too_long_loses_only_its_context_without_a_mark() {
 
 #[test]
 fn interrupted_operation_has_no_step_beside_a_critical_finding() {
-    let remaining = RemainingSteps::Unknown(String::new());
-    let interrupted = notices::interrupted(String::new(), "".into(), Severity::Note, &remaining);
+    let mut interrupted = notices::example(Severity::Note, "", NextStep::default(), &[]);
+    interrupted.kind = FindingKind::Interrupted;
     let mut all = vec![interrupted.clone()];
     assert!(has_short_steps(&interrupted, &all));
     all.push(notices::example(Severity::Critical, "", NextStep::default(), &[]));

@@ -94,7 +94,7 @@ async fn read_stores(
         } else if let Some(directories) = directories {
             read_lists(reader, m, directories).await.map_err(|e| e.to_string())
         } else {
-            let size = m.db_size().map(|size| format!(" ({size})")).unwrap_or_default();
+            let size = m.db_size().map_or_default(|size| format!(" ({size})"));
             Err(format!("--no-snapshots skips the snapshot of {label}{size}"))
         };
         stores.push(MemberStores { label, is_upgraded: false, lists, v2: read_v2(&reader.dialer, m).await });

@@ -60,7 +60,7 @@ fn rolling_defragmentation_can_compact_first() {
     press(&mut s, "down space");
     assert_eq!((dialog(&s).focus, dialog(&s).keep()), (PlanField::CompactFirst, Some(1_000)));
     press(&mut s, "down 7");
-    let revision = Revision(s.newest().view.revision.unwrap().0 - 7);
+    let revision = Revision(s.newest().evidence().revision.unwrap().0 - 7);
     assert!(
         dialog(&s)
             .plan
@@ -181,7 +181,8 @@ fn snapshot_is_preselected_only_if_it_fits_and_none_is_recent() {
     unwritable.shown.snapshots.free_space =
         Some(Err(DirectoryError::Other("/backups is not writable".into())));
     let mut recent = prod(healthy(3), 9 * GIB);
-    recent.shown.operations.history.last_snapshot = Some(recent.shown.view.at - Duration::from_secs(360));
+    recent.shown.operations.history.last_snapshot =
+        Some(recent.shown.evidence().at - Duration::from_secs(360));
     let cases = vec![
         ("full directory", prod(healthy(3), 1 << 20), "D"),
         ("full directory under NOSPACE", prod(no_space(), 1 << 20), "R"),

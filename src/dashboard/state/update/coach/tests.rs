@@ -35,7 +35,7 @@ fn run(choice: usize) -> Effect {
 fn refused(s: &mut State, key: &str) -> String {
     assert_eq!(press(s, key), [], "{key}");
     assert!(s.overlay.is_none(), "{key}");
-    s.toasts.current.take().filter(Toast::is_error).map(|t| t.text).unwrap_or_default()
+    s.toasts.current.take().filter(Toast::is_error).map_or_default(|t| t.text)
 }
 
 #[test]

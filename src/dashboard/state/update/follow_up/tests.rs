@@ -9,7 +9,7 @@ use super::super::operation::tests::confirmed;
 use super::super::tests::press;
 use crate::advice::next_step::Action;
 use crate::dashboard::state::{Effect, Message, Screen, State, update};
-use crate::diagnose::{Diagnoser, Finding, Sources};
+use crate::diagnose::{Diagnoser, Finding, Input, Purpose};
 use crate::model::cluster::event::EventKind;
 use crate::model::{Alarm, AlarmKind, Bytes, ClusterEvidence, MemberState};
 use crate::ops::OperationEvent;
@@ -105,27 +105,23 @@ fn alarm_that_returns_after_a_recovery_gets_the_same_finding_as_in_a_command() {
     let recovered_at = Some(s.shown.data_time);
     // The next view is older than the end.
     poll(&mut s, 1, full());
-    assert_eq!(step_actions(&s.shown.findings[0]), [Some(&Action::Recover)]);
+    assert_eq!(step_actions(&s.shown.findings()[0]), [Some(&Action::Recover)]);
     assert!(s.shown.operations.on_screen(Screen::Overview).is_some());
     poll(&mut s, 4, full());
     let expected = [Some(&Action::ShowWriters), None, None, None, Some(&Action::Recover)];
-    assert_eq!(step_actions(&s.shown.findings[0]), expected, "first the cause");
+    assert_eq!(step_actions(&s.shown.findings()[0]), expected, "first the cause");
     assert!(s.shown.operations.on_screen(Screen::Overview).is_none(), "the success is not on screen");
     assert!(s.shown.operations.follow_up.recovery_plan.is_some());
 
-    let mut command = Diagnoser::default();
     let journal = OperationHistory { recovered_at, ..OperationHistory::default() };
-    let view = &s.shown.view;
-    let view = command.add_operations(
-        &operation_evidence(&journal, None, None, view, view.at),
-        view,
-        Arc::clone(view),
-    );
+    let view = s.shown.evidence();
+    let operations = operation_evidence(&journal, None, None, view, view.at);
+    let input = Input { operations: Some(&operations), ..Input::new(Arc::clone(view), Purpose::Check) };
     let parts = |f: &Finding| (f.statement.clone(), f.all_observations(), f.next.clone());
-    assert_eq!(parts(&command.follow(&view, &Sources::default()).findings[0]), parts(&s.shown.findings[0]));
+    assert_eq!(parts(&Diagnoser::default().observe(&input).findings()[0]), parts(&s.shown.findings()[0]));
 
     poll(&mut s, 3_602, full());
-    assert_eq!(step_actions(&s.shown.findings[0]), [Some(&Action::Recover)]);
+    assert_eq!(step_actions(&s.shown.findings()[0]), [Some(&Action::Recover)]);
 }
 
 #[test]
@@ -137,7 +133,7 @@ fn member_that_has_missed_the_recovery_needs_only_another_one() {
     }
     view.members[0].status.as_mut().unwrap().db_size_in_use = Some(Bytes(1 << 20));
     poll(&mut s, 4, view);
-    assert_eq!(step_actions(&s.shown.findings[0]), [Some(&Action::Recover)]);
+    assert_eq!(step_actions(&s.shown.findings()[0]), [Some(&Action::Recover)]);
 }
 
 fn run_to_end(s: &mut State, request: &PlanRequest, outcome: OperationOutcome) {
@@ -164,7 +160,7 @@ fn disarm_alone_is_no_recovery() {
     run_to_end(&mut s, &PlanRequest::Disarm, OperationOutcome::Done);
     assert_ne!(s.shown.operations.operation.as_ref().unwrap().steps, []);
     poll(&mut s, 5, full());
-    assert_eq!(step_actions(&s.shown.findings[0]), [Some(&Action::Recover)]);
+    assert_eq!(step_actions(&s.shown.findings()[0]), [Some(&Action::Recover)]);
 }
 
 #[test]
@@ -177,7 +173,7 @@ fn clock_change_does_not_change_the_time_since_a_recovery() {
         let mut view = full();
         view.at = view.at.checked_add(by).unwrap();
         poll(&mut s, 4, view);
-        let since = s.shown.history().time_since_failed_recovery(&s.shown.view);
+        let since = s.shown.history().time_since_failed_recovery(s.shown.evidence());
         assert_eq!(since, Some(Duration::from_secs(3)), "{hours}");
     }
 }

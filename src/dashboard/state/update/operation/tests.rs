@@ -81,7 +81,7 @@ fn quit_during_an_operation_asks_and_interrupted_operation_is_shown() {
     let mut s = state_with(healthy(3));
     let step = |i: usize, end| PastStep {
         title: format!("defragment m{}", i + 1).into(),
-        action: Some(StepAction::Defragment { member: s.shown.view.members[i].id.unwrap() }),
+        action: Some(StepAction::Defragment { member: s.shown.evidence().members[i].id.unwrap() }),
         is_started: true,
         end,
     };
@@ -98,12 +98,12 @@ fn quit_during_an_operation_asks_and_interrupted_operation_is_shown() {
             ..OperationHistory::default()
         }))),
     );
-    let finding = s.shown.findings.iter().find(|f| f.key.rule.as_str() == "interrupted").unwrap();
+    let finding = s.shown.findings().iter().find(|f| f.key.rule.as_str() == "interrupted").unwrap();
     assert!(finding.line().contains("was interrupted in step 2 of 2, defragment m2"), "{}", finding.line());
     let hung = crate::testing::with_state(healthy(3), 2, crate::model::MemberState::Hung, "why");
     for (view, can_resume) in [(hung, false), (healthy(3), true)] {
         update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
-        let finding = s.shown.findings.iter().find(|f| f.key.rule.as_str() == "interrupted").unwrap();
+        let finding = s.shown.findings().iter().find(|f| f.key.rule.as_str() == "interrupted").unwrap();
         assert_eq!(finding.next.action().is_some(), can_resume, "{finding:?}");
     }
     // The key opens the remaining steps and names the operation that it resumes.
@@ -125,7 +125,11 @@ fn quit_during_an_operation_asks_and_interrupted_operation_is_shown() {
     let running =
         OperationHistory { lock_holder: Some("process 7".into()), ..s.shown.operations.history.clone() };
     update(&mut s, Message::Recorded(RecordingEntry::Journal(Box::new(running))));
-    assert!(s.shown.findings.iter().all(|f| f.key.rule.as_str() != "interrupted"), "{:?}", s.shown.findings);
+    assert!(
+        s.shown.findings().iter().all(|f| f.key.rule.as_str() != "interrupted"),
+        "{:?}",
+        s.shown.findings()
+    );
     assert_eq!(s.shown.operations.elsewhere().unwrap().title, "Rolling defragmentation of prod");
 }
 
@@ -180,11 +184,11 @@ fn clock_change_is_an_event_and_does_not_lengthen_a_step() {
     update(&mut s, Message::ClockSet(by));
     let (_, _, since) = s.shown.operations.running().and_then(|o| o.current()).unwrap();
     assert_eq!(since, now);
-    let before = s.shown.view.members[1].since;
+    let before = s.shown.evidence().members[1].since;
     let mut view = healthy(3);
     view.at = now;
     update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view))));
-    assert_eq!(s.shown.view.members[1].since, before.checked_add(by).unwrap(), "and no state longer");
+    assert_eq!(s.shown.evidence().members[1].since, before.checked_add(by).unwrap(), "and no state longer");
     assert!(
         s.shown.events.iter().any(|e| e.line == "the clock of this host was set 1 h ahead"),
         "{:?}",
@@ -235,10 +239,10 @@ fn operation_from_a_file_is_shown_with_short_names() {
     let past: PastOperation = serde_json::from_value(serde_json::json!(plan)).unwrap();
     assert_eq!(past.title, "Defragmentation of cp2.example.com");
     assert_eq!(
-        past.title.clone().with_short_names(&state_with(view.clone()).shown.view),
+        past.title.clone().with_short_names(state_with(view.clone()).shown.evidence()),
         "Defragmentation of cp2"
     );
     view.members.remove(1);
     view.members[0].name = "cp1.example.com".into();
-    assert_eq!(past.title.with_short_names(&state_with(view).shown.view), "Defragmentation of cp2");
+    assert_eq!(past.title.with_short_names(state_with(view).shown.evidence()), "Defragmentation of cp2");
 }

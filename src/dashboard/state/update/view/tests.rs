@@ -54,7 +54,7 @@ fn view_at(second: u64, states: [MemberState; 3]) -> ClusterEvidence {
 
 fn verdict_after(s: &mut State, evidence: ClusterEvidence) -> VerdictKind {
     update(s, Message::Recorded(RecordingEntry::View(Arc::new(evidence))));
-    s.shown.verdict.kind
+    s.shown.verdict().kind
 }
 
 #[test]
@@ -96,9 +96,9 @@ fn member_that_stays_silent_is_hung_and_is_not_to_be_restarted() {
         let (mut s, mut view) = (running(&COMPACT), view_at(second, [Ok, Hung, Ok]));
         view.members[1].metrics_at = has_recent_scrape.then_some(view.at);
         assert_eq!(verdict_after(&mut s, view), expected, "{second} s");
-        let mut critical = s.shown.findings.iter().filter(|f| f.severity == Severity::Critical);
+        let mut critical = s.shown.findings().iter().filter(|f| f.severity == Severity::Critical);
         assert_eq!(critical.clone().count() > 0, expected == VerdictKind::Degraded, "{second} s");
-        assert!(critical.all(|f| f.next.to_string().contains("do not restart")), "{:#?}", s.shown.findings);
+        assert!(critical.all(|f| f.next.to_string().contains("do not restart")), "{:#?}", s.shown.findings());
     }
 }
 
@@ -108,7 +108,11 @@ fn member_that_hung_before_the_operation_keeps_its_advice() {
     let (mut s, mut view) = (running(&COMPACT), view_at(2, [Ok, Hung, Ok]));
     view.members[1].since = at(0) - Duration::from_secs(1);
     assert_eq!(verdict_after(&mut s, view), VerdictKind::Degraded);
-    assert!(s.shown.findings[0].next.to_string().contains("restart this member"), "{:#?}", s.shown.findings);
+    assert!(
+        s.shown.findings()[0].next.to_string().contains("restart this member"),
+        "{:#?}",
+        s.shown.findings()
+    );
 }
 
 #[test]

@@ -11,7 +11,7 @@ pub const TITLE: &str = "Start the new member";
 
 /// Returns nothing once the learner has started, because it must keep its data then.
 pub fn pending(state: &State) -> &[GuideLine] {
-    let is_started = state.shown.view.members.iter().any(|m| m.listed && m.learner && has_started(m));
+    let is_started = state.shown.evidence().members.iter().any(|m| m.listed && m.learner && has_started(m));
     let waiting =
         state.shown.operations.running().filter(|operation| operation.has_new_learner() && !is_started);
     waiting.map_or(&[], |operation| &operation.plan.instructions)

@@ -32,7 +32,7 @@ const fn is_current(state: &StepState) -> bool {
 pub fn draw(state: &State, area: Rect, surface: &mut Surface, operation: &Operation) {
     let steps = state.shown.progress_of(operation).steps;
     let member =
-        |step: &StepProgress| -> Option<&MemberView> { state.shown.view.member(step.action.member()?) };
+        |step: &StepProgress| -> Option<&MemberView> { state.shown.evidence().member(step.action.member()?) };
     let name = |step: &StepProgress| match (member(step), step.action.member_change()) {
         (m, Some(change)) if !m.is_some_and(|m| m.listed) => {
             spans![if change.member().is_some() { "old" } else { "new" }]
@@ -102,7 +102,7 @@ fn stall(step: &StepProgress) -> StyledLine {
 /// Returns the longest response time of the other members during the step.
 fn slowest_other(state: &State, step: &StepProgress) -> Option<Duration> {
     let (member, [from, to]) = step.action.member().zip(step.span)?;
-    let others = state.shown.view.members.iter().filter_map(|m| m.id).filter(|id| *id != member);
+    let others = state.shown.evidence().members.iter().filter_map(|m| m.id).filter(|id| *id != member);
     let periods = others.flat_map(|id| after(state.shown.history().periods(id, names::RESPONSE_TIME), from));
     let own = periods.filter(|period| period.from >= from && period.to <= to);
     Duration::try_from_secs_f64(own.map(|period| period.max).reduce(f64::max)?).ok()

@@ -49,10 +49,11 @@ pub fn draw_own(state: &State, area: Rect, surface: &mut Surface, operation: &Op
 
 /// Draws the operation of another etcdtop.
 pub fn draw_other(state: &State, area: Rect, surface: &mut Surface, other: &OtherOperation) {
-    let cluster = state.session.cluster_name(state.shown.view.cluster_id);
+    let cluster = state.session.cluster_name(state.shown.evidence().cluster_id);
     let title = bold(render_stored(state, other.title.clone().without_cluster(&cluster)));
     let step = other.step.as_ref().map(|step| render_stored(state, step));
-    let Some(progress) = OperationProgress::of_other(other, &state.shown.view, state.shown.data_time) else {
+    let Some(progress) = OperationProgress::of_other(other, state.shown.evidence(), state.shown.data_time)
+    else {
         let first = join([Some(spans![title, " runs in another etcdtop"]), step], ": ");
         let since = other.since.map(|at| state.format_time(at, "since %H:%M:%S, "));
         return surface.lines(area, [first, spans![since, format!("by {}", other.by)]]);
@@ -66,7 +67,7 @@ pub fn draw_other(state: &State, area: Rect, surface: &mut Surface, other: &Othe
         details.extend(step);
     }
     // Only the defragmentations are known, and a recovery has more steps.
-    let position = if other.announcement.has_compaction || state.shown.view.has_no_space() {
+    let position = if other.announcement.has_compaction || state.shown.evidence().has_no_space() {
         let done = progress.defragmentations().filter(|step| step.is_done()).count();
         vec![format!("{done} of {} defragmented", progress.steps.len())]
     } else {
@@ -102,7 +103,7 @@ pub fn watched_lines(state: &State, run: &WatchedRun) -> [StyledLine; 2] {
         None => "another client".into(),
     };
     let done = progress.defragmentations().filter(|step| step.is_done()).count();
-    let members = format!("{done} of {} done", state.shown.view.voter_count().max(done));
+    let members = format!("{done} of {} done", state.shown.evidence().voter_count().max(done));
     let time = short_duration(progress.elapsed);
     let position = if run.steps.iter().any(Defragmentation::is_running) {
         format!("running for {time}, {members}").into()
@@ -295,7 +296,7 @@ fn v2_warning(state: &State, operation: &Operation) -> Option<&'static str> {
 }
 
 fn how_to_free_space(state: &State) -> Sentence {
-    if state.shown.view.has_no_space() {
+    if state.shown.evidence().has_no_space() {
         return sentence!("to free the space: {} recover", key_of(state, ActionId::Recover));
     }
     if !offers_full_compaction(state) {
@@ -326,5 +327,5 @@ fn saved_snapshot(operation: &Operation) -> Vec<Sentence> {
 
 fn longest_stall(state: &State, progress: &OperationProgress) -> Option<Sentence> {
     let (silence, member) = progress.longest_silence()?;
-    Some(sentence!("longest stall {} ({})", latency(silence), state.shown.view.named(member)))
+    Some(sentence!("longest stall {} ({})", latency(silence), state.shown.evidence().named(member)))
 }

@@ -30,16 +30,16 @@ struct ConsumerRow<'a> {
 }
 
 pub(super) fn draw(state: &State, area: Rect, surface: &mut Surface, m: &MemberView, resource: Resource) {
-    let view = &state.shown.view;
+    let view = state.shown.evidence();
     let usage = view.usage_beside(m);
     let blind_spot = if resource == Resource::Disk { usage.and_then(|usage| usage.blind_spot) } else { None };
     // A small pane needs its rows for the consumers.
     let footnotes = if area.height > 6 { wrap(muted(blind_spot), text_columns(area)) } else { Vec::new() };
     let room = usize::from(area.height.saturating_sub(3)).saturating_sub(footnotes.len());
-    let rows = usage.map(|usage| choose_rows(state, usage, m, resource, room)).unwrap_or_default();
+    let rows = usage.map_or_default(|usage| choose_rows(state, usage, m, resource, room));
     let lacks_footnote = blind_spot.is_some() && footnotes.is_empty();
     let place = if lacks_footnote { spans!["incomplete"] } else { describe_place(state, m, resource, &rows) };
-    let pressure = view.totals_beside(m).map(|totals| totals.pressure).unwrap_or_default();
+    let pressure = view.totals_beside(m).map_or_default(|totals| totals.pressure);
     let (heading, pressure) = match resource {
         Resource::Disk | Resource::Space => ("Disk I/O", pressure.io),
         Resource::Cpu => ("CPU use", pressure.cpu),
@@ -56,10 +56,10 @@ fn describe_place(state: &State, m: &MemberView, resource: Resource, rows: &[Con
     if resource != Resource::Disk {
         return spans!["on ", name(state, m, 30)];
     }
-    if !rows.is_empty() && !state.shown.view.usage_beside(m).is_some_and(has_disk_of_etcd) {
+    if !rows.is_empty() && !state.shown.evidence().usage_beside(m).is_some_and(has_disk_of_etcd) {
         return spans!["all disks"];
     }
-    spans![state.shown.view.shown_disk(m).map(DataDisk::name)]
+    spans![state.shown.evidence().shown_disk(m).map(DataDisk::name)]
 }
 
 /// A consumer that the kernel counts for each disk has only its bytes on the disks of etcd.
@@ -68,7 +68,7 @@ fn has_disk_of_etcd(usage: &HostUsage) -> bool {
 }
 
 fn explain_empty_table(state: &State, resource: Resource) -> StyledLine {
-    let usage = state.shown.view.host_usage.as_deref();
+    let usage = state.shown.evidence().host_usage.as_deref();
     if let Some(Err(reason)) = usage {
         return format!("unknown: {reason}").into();
     }
@@ -89,7 +89,7 @@ fn choose_rows<'a>(
     resource: Resource,
     room: usize,
 ) -> Vec<ConsumerRow<'a>> {
-    let view = &state.shown.view;
+    let view = state.shown.evidence();
     let host = view.known_host(m);
     let own = host.and_then(|host| usage.of_etcd(host.pid));
     let mut ranked = usage.ranked(resource);
@@ -100,7 +100,7 @@ fn choose_rows<'a>(
     {
         ranked.swap(room - 1, position);
     }
-    let blaming = problems_of(&state.shown.findings, m)
+    let blaming = problems_of(state.shown.findings(), m)
         .find(|f| f.resource() == Some(resource) && f.culprit().is_some());
     let culprit = blaming.and_then(|finding| Some((finding.culprit()?, finding.severity)));
     let rows = ranked.into_iter().take(room).map(|consumer| {

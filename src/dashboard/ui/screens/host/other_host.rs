@@ -28,8 +28,8 @@ pub(super) fn draw(
     surface: &mut Surface,
     m: &MemberView,
 ) {
-    let now = |signal| member_value(&state.shown.readings, m, signal, Aggregate::Now);
-    let scrape_interval = m.id.map(|id| state.shown.history().scrape_interval(id)).unwrap_or_default();
+    let now = |signal| member_value(state.shown.diagnosis.signals(), m, signal, Aggregate::Now);
+    let scrape_interval = m.id.map_or_default(|id| state.shown.history().scrape_interval(id));
     for (resource, [chart, values]) in panes {
         let (heading, chart_title, signal, layer) = match resource {
             Resource::Disk | Resource::Space => ("Disk", "WAL fsync p99", names::FSYNC, Layer::Disk),
@@ -55,7 +55,7 @@ pub(super) fn draw(
 }
 
 fn advice(state: &State, m: &MemberView) -> StyledLine {
-    let view = &state.shown.view;
+    let view = state.shown.evidence();
     let member = name(state, m, 30);
     if state.mode.has_recorded_data() {
         return "A recording has no values of the host. Its events name each consumer that a finding has named."

@@ -69,7 +69,7 @@ fn describe_lock(leases: &LeaseDiagram) -> StyledLine {
 
 /// Returns a member with its role, or with its state if it is not healthy.
 fn with_role(state: &State, name: &str) -> StyledLine {
-    let role = match state.shown.view.members.iter().find(|m| m.name.raw() == name) {
+    let role = match state.shown.evidence().members.iter().find(|m| m.name.raw() == name) {
         Some(m) if m.state == MemberState::Refused => "stopped",
         Some(m) if !m.state.is_healthy() => m.state.label(),
         Some(m) if m.role == Role::Leader => "leader",
@@ -194,7 +194,7 @@ fn history_lines(state: &State, diagram: &HistoryDiagram, columns: u16) -> Vec<S
         }
     });
     // Without the endpoint, the command would read another etcd of this host.
-    if let Some(endpoint) = state.shown.view.members.iter().find_map(|m| m.endpoint.as_ref()) {
+    if let Some(endpoint) = state.shown.evidence().members.iter().find_map(|m| m.endpoint.as_ref()) {
         let [key, endpoint] = [history.key.to_string(), endpoint.to_string()].map(|text| shell_quoted(&text));
         lines.extend(wrap(
             muted(format!("$ etcdtop get {key} --history --value --endpoints {endpoint}")),

@@ -106,7 +106,7 @@ const fn importance(row: &ElectionRow) -> u8 {
 }
 
 fn time(row: &ElectionRow) -> StyledLine {
-    let text = row.after.map(|after| format!("{} ms", thousands(after))).unwrap_or_default();
+    let text = row.after.map_or_default(|after| format!("{} ms", thousands(after)));
     muted(format!("{text:>TIME_WIDTH$}  "))
 }
 

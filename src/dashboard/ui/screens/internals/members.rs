@@ -66,7 +66,7 @@ fn entry_rate(state: &State, m: &MemberView) -> Option<f64> {
 
 /// Returns the committed and the applied index of each member, as bars on one scale.
 pub fn log_table(state: &State) -> TablePane<'_, MemberView> {
-    let view = &state.shown.view;
+    let view = state.shown.evidence();
     let indexes = view.members.iter().filter_map(|m| view.ordered_indexes(m));
     let head = view.leader_index().or_else(|| indexes.clone().map(|[committed, _]| committed).max());
     let Some(head) = head.filter(|_| !view.is_from_prometheus) else {
@@ -162,7 +162,7 @@ fn describe_last_event(state: &State, m: &MemberView, columns: u16) -> StyledLin
         let old = m.status_at.map(|at| format!("{label}, as of {}", state.format_time(at, "%H:%M:%S")));
         return styled(first_fitting(old.into_iter().chain([label]), columns), Mark::from(m.state).style());
     }
-    let events = m.id.map(|id| pages::member_events(state.shown.history(), id)).unwrap_or_default();
+    let events = m.id.map_or_default(|id| pages::member_events(state.shown.history(), id));
     let fresh = events.iter().rfind(|e| is_maintenance(e) && state.shown.time_since(e.to) < MIN_VISIBLE_TIME);
     let Some(event) = fresh.or(events.last()) else {
         let above = m.db_size().map(|size| format!("no change above {} yet", pages::min_change(size)));

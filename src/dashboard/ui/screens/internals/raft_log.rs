@@ -102,7 +102,7 @@ fn heading(state: &State, logs: &RaftLogDiagram, column: u16) -> Vec<StyledLine>
 }
 
 fn name(state: &State, log: &MemberLog, columns: u16) -> StyledLine {
-    let member = state.shown.view.members.iter().find(|m| m.name.raw() == log.name);
+    let member = state.shown.evidence().members.iter().find(|m| m.name.raw() == log.name);
     let cursor = state.members().selected().filter(|m| m.name.raw() == log.name).map(|_| key(CURSOR));
     // Each member reports its own role, so two can have the star for a moment.
     let status = member.filter(|m| m.state.is_responding()).and_then(|m| m.status.as_ref());

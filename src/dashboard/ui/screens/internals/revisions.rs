@@ -47,7 +47,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
 fn numbers(state: &State, line: RevisionRange, columns: u16) -> StyledLine {
     // The rate is an average, which would be wrong for a cluster that accepts no writes.
     let rate =
-        state.shown.history().write_rate().filter(|r| *r >= 0.05 && state.shown.verdict.kind.is_writable());
+        state.shown.history().write_rate().filter(|r| *r >= 0.05 && state.shown.verdict().kind.is_writable());
     let current = bold(spans![
         "current ",
         format_revision(line.current_revision),
@@ -98,8 +98,8 @@ fn marks(state: &State, line: RevisionRange, columns: u16) -> StyledLine {
 
 fn sentences(state: &State, line: RevisionRange, columns: u16) -> Vec<Vec<StyledLine>> {
     let mut texts = Vec::new();
-    if state.shown.view.outage() == Some(Outage::Unreachable) {
-        let last = state.shown.view.members.iter().filter_map(|m| m.status_at).max();
+    if state.shown.evidence().outage() == Some(Outage::Unreachable) {
+        let last = state.shown.evidence().members.iter().filter_map(|m| m.status_at).max();
         let when = last.map(|at| state.format_time(at, " as of %H:%M:%S"));
         texts.push(styled(spans!["no member responds: the values are", when], WARNING));
     }

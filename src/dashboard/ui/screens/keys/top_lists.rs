@@ -51,7 +51,7 @@ pub fn top_lists(state: &State, parent: &KeyGroup) -> Vec<TopList> {
     let sizes = state.shown.keys.sizes.as_ref();
     if let Some(kept) = sizes.and_then(|sizes| sizes.kept_writes.as_ref())
         && parent.path.is_empty()
-        && state.shown.view.has_no_space()
+        && state.shown.evidence().has_no_space()
     {
         let rows = kept.writers.iter().map(|(writer, counts)| {
             (

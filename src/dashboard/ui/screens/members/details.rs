@@ -33,8 +33,13 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
         ("STATE".into(), fields(health(state, m), text_columns(left))),
         ("IDENTITY".into(), fields(identity(state, m), text_columns(left))),
     ];
-    let rows =
-        host_rows(&state.shown.view, &state.shown.readings, &state.shown.findings, m, &state.display.zone);
+    let rows = host_rows(
+        state.shown.evidence(),
+        state.shown.diagnosis.signals(),
+        state.shown.findings(),
+        m,
+        &state.display.zone,
+    );
     let host = host_section(state, m, &rows, text_columns(right));
     let settings = settings(state, m, text_columns(right));
     let inner = surface.pane(left, title("Member", name(state, m, 30)), "");
@@ -51,7 +56,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
 }
 
 fn host_section(state: &State, m: &MemberView, rows: &[HostRow], columns: u16) -> Section {
-    let view = &state.shown.view;
+    let view = state.shown.evidence();
     let mut lines = Vec::new();
     if let Some(Err(reason)) = view.of(m).host.as_deref() {
         lines = fields([("unknown", *reason)], columns);
@@ -74,7 +79,7 @@ fn host_section(state: &State, m: &MemberView, rows: &[HostRow], columns: u16) -
 }
 
 fn settings(state: &State, m: &MemberView, columns: u16) -> Section {
-    let host = state.shown.view.known_host(m);
+    let host = state.shown.evidence().known_host(m);
     let values = host.into_iter().flat_map(|host| &host.settings).flat_map(|settings| &settings.values);
     ("SETTINGS".into(), fields(values.map(|(flag, value)| (flag, value.to_string())), columns))
 }
@@ -85,7 +90,8 @@ fn health(state: &State, m: &MemberView) -> Vec<Field> {
     // etcd does not store when a member was added.
     let is_unstarted = m.state == MemberState::Unstarted;
     // The state may be older than the part of the past that was read.
-    let is_older = state.shown.view.is_from_prometheus && Some(m.since) <= state.shown.history().started_at();
+    let is_older =
+        state.shown.evidence().is_from_prometheus && Some(m.since) <= state.shown.history().started_at();
     let has_start = !is_unstarted && !is_older && is_polled_state_shown(state, m);
     let since =
         if has_start { format!(" for {}", age(state.shown.time_since(m.since))) } else { String::new() };
@@ -128,7 +134,7 @@ fn running_step(state: &State, m: &MemberView) -> Option<StyledLine> {
 fn role(state: &State, m: &MemberView) -> StyledLine {
     let role = value(m.role.label());
     // The leader and the term that a dead member reported last are out of date.
-    let is_current = m.state.is_responding() && !state.shown.view.is_from_prometheus;
+    let is_current = m.state.is_responding() && !state.shown.evidence().is_from_prometheus;
     if !is_current {
         return role;
     }
@@ -166,7 +172,7 @@ fn alarms(state: &State, m: &MemberView) -> StyledLine {
     if let Some(alarms) = list(&m.alarms) {
         return styled(alarms, CRITICAL);
     }
-    if m.status.is_none() || state.shown.view.is_from_prometheus {
+    if m.status.is_none() || state.shown.evidence().is_from_prometheus {
         return muted(UNKNOWN);
     }
     mute_if_old(m, spans!["none"])

@@ -57,15 +57,15 @@ const SCREENS: [(&str, &[usize]); 21] = [
 fn with_findings(evidence: &ClusterEvidence, count: usize, severity: Severity) -> State {
     let mut s = state(&[evidence.clone(), evidence.clone()]);
     for number in 0..count {
-        let place = Part::place(&s.shown.view, &s.shown.view.members[..=number % 3]);
+        let place = Part::place(s.shown.evidence(), &s.shown.evidence().members[..=number % 3]);
         let line = Sentence::from(format!("problem {number:02} lasts")).with(place);
         let mut finding = notices::example(severity, line, Change::new("repair it").measured(), &[]);
         finding.key.rule = RuleId::UnusualSignal;
         finding.key.subject = Some(number.to_string());
-        s.shown.findings.push(finding);
+        s.shown.diagnosis.findings_mut().push(finding);
     }
-    if count > 0 && severity == Severity::Warning && !s.shown.verdict.kind.is_incident() {
-        s.shown.verdict = Verdict::new(VerdictKind::Warning, s.shown.findings[0].line());
+    if count > 0 && severity == Severity::Warning && !s.shown.verdict().kind.is_incident() {
+        *s.shown.diagnosis.verdict_mut() = Verdict::new(VerdictKind::Warning, s.shown.findings()[0].line());
     }
     s
 }

@@ -1,0 +1,43 @@
+//! Since when a dashboard shows each finding.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::finding::{Finding, FindingKey};
+use crate::model::units::{shift_time, time_between};
+
+/// Some findings need a minute to appear after the start of etcdtop.
+const MAX_TIME_TO_APPEAR: Duration = Duration::from_secs(90);
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct FindingStarts {
+    shown: BTreeMap<FindingKey, Timestamp>,
+    /// The end of the past from Prometheus, and the findings that held then.
+    pub past: Option<(Timestamp, BTreeMap<FindingKey, Timestamp>)>,
+}
+
+impl FindingStarts {
+    pub fn update(&mut self, findings: &[Finding], now: Timestamp) -> BTreeMap<FindingKey, Timestamp> {
+        self.shown = findings.iter().map(|f| (f.key.clone(), self.start_of(&f.key, now))).collect();
+        self.shown.clone()
+    }
+
+    fn start_of(&self, key: &FindingKey, now: Timestamp) -> Timestamp {
+        let appeared_at = self.shown.get(key).copied().unwrap_or(now);
+        if let Some((end, starts)) = &self.past
+            && time_between(*end, appeared_at) <= MAX_TIME_TO_APPEAR
+            && let Some(start) = starts.get(key)
+        {
+            return appeared_at.min(*start);
+        }
+        appeared_at
+    }
+
+    pub fn set_clock(&mut self, by: SignedDuration) {
+        for start in self.shown.values_mut() {
+            *start = shift_time(*start, by);
+        }
+    }
+}
