@@ -72,9 +72,7 @@ impl Run {
 
     /// All bytes that the program has written.
     pub fn output(&self) -> Vec<u8> {
-        self.chunks
-            .lock()
-            .map_or_default(|s| s.iter().flat_map(|(_, b)| b.iter().copied()).collect())
+        self.chunks.lock().map_or_default(|s| s.iter().flat_map(|(_, b)| b.iter().copied()).collect())
     }
 
     /// The same, each part with its time.

@@ -189,13 +189,13 @@ impl Collector {
     }
 
     pub fn diagnose(&mut self, purpose: Purpose) -> Diagnosis {
-        self.diagnose_with(Input { purpose, ..Input::default() })
+        self.diagnose_with(&Input { purpose, ..Input::default() })
     }
 
     /// Adds the poll and the operations to what the command has read itself.
-    pub fn diagnose_with(&mut self, input: Input<'_>) -> Diagnosis {
+    pub fn diagnose_with(&mut self, input: &Input<'_>) -> Diagnosis {
         let evidence = Some(Arc::clone(&self.evidence));
-        self.diagnoser.observe(&Input { evidence, operations: Some(&self.operation_evidence), ..input })
+        self.diagnoser.observe(&Input { evidence, operations: Some(&self.operation_evidence), ..*input })
     }
 
     pub const fn history(&self) -> &ClusterHistory {

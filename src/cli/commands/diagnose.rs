@@ -154,7 +154,7 @@ pub async fn observe<'k>(
     let input =
         Input { purpose: Purpose::Report, sources, interruption: interruption.as_ref(), ..Input::default() };
     let mut report =
-        DiagnosisReport::new(keys, collector.diagnose_with(input)).with_history(collector.history());
+        DiagnosisReport::new(keys, collector.diagnose_with(&input)).with_history(collector.history());
     report.name = known_name(settings, view);
     report.origin = describe_origin(settings);
     report.not_read = collector.not_read();

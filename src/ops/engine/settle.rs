@@ -141,8 +141,7 @@ impl<C: ClusterApi> Engine<'_, C> {
                 self.pause(PollScope::StatusAndMetrics).await;
                 continue;
             };
-            let left_behind =
-                dispatch::leftovers(&action).map_or_default(|text| format!("; {text}"));
+            let left_behind = dispatch::leftovers(&action).map_or_default(|text| format!("; {text}"));
             return StepOutcome::Unknown(format!("{}; {cause}{left_behind}", pending.error).into());
         }
     }

@@ -23,6 +23,7 @@ impl ConnectionFlags {
     }
 
     /// Returns flags with which etcdtop reaches the cluster when only `endpoints` are left.
+    #[must_use]
     pub fn reaching_one_of(&self, endpoints: &[&Endpoint]) -> Self {
         let lists = self.etcdctl.iter().filter(|flag| flag.name == "endpoints");
         let mut used = lists.flat_map(|flag| flag.value.split(',')).flat_map(Endpoint::parse);

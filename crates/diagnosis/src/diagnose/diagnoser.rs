@@ -36,7 +36,7 @@ pub struct Diagnoser {
     tracker: FindingTracker,
     watched: ReportedFindings,
     /// The last diagnosis of a dashboard, without notices and events.
-    shown: Diagnosis,
+    shown: Box<Diagnosis>,
     events: Box<EventTracker>,
     starts: FindingStarts,
 }
@@ -50,7 +50,7 @@ impl Diagnoser {
     /// Returns the diagnoser of a dashboard that shows `evidence` until its first poll.
     pub fn showing(evidence: Arc<ClusterEvidence>) -> Self {
         let previous = Some(Arc::clone(&evidence));
-        Self { previous, shown: Diagnosis::before_first_poll(evidence), ..Self::default() }
+        Self { previous, shown: Diagnosis::before_first_poll(evidence).into(), ..Self::default() }
     }
 
     /// Checks one poll. The past comes only from its stored totals and its logs.
@@ -63,7 +63,7 @@ impl Diagnoser {
     pub fn observe(&mut self, input: &Input<'_>) -> Diagnosis {
         let mut diagnosis = match &input.evidence {
             Some(evidence) => self.judge(Arc::clone(evidence), input),
-            None => self.shown.clone(),
+            None => Diagnosis::clone(&self.shown),
         };
         // Trouble of etcdtop itself does not change the verdict, and has no events.
         let Diagnosis { evidence, findings, starts, .. } = &mut diagnosis;
@@ -93,7 +93,7 @@ impl Diagnoser {
             if input.sources.is_lab || input.sources.has_coach || diagnosis.verdict.kind.is_incident() {
                 diagnosis.findings.retain(|f| !f.can_wait);
             }
-            let before = std::mem::replace(&mut self.shown, diagnosis.clone());
+            let before = std::mem::replace(&mut *self.shown, diagnosis.clone());
             diagnosis.events = self.events.follow(&before, &diagnosis, &self.history, &self.tracker);
         }
         diagnosis

@@ -449,9 +449,7 @@ impl Finding {
     }
 
     fn present_line(&self) -> Sentence {
-        self.statement
-            .clone()
-            .with_value(&self.measurement.map_or_default(|m| m.unit.format(m.value)))
+        self.statement.clone().with_value(&self.measurement.map_or_default(|m| m.unit.format(m.value)))
     }
 
     /// Returns the past statement with the worst value.

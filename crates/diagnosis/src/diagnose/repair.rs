@@ -20,10 +20,13 @@ mod split;
 #[cfg(test)]
 mod tests;
 
-pub(super) use advice::{
-    REMOVE_FORCE_FLAG, advise_revert, describe_cause, describe_lost_quorum, needs_choice_before_start,
-};
-pub use advice::{advise, advise_force_new_cluster, advise_on_two_clusters, alternatives};
+pub use advice::advise;
+pub use advice::alternatives::alternatives;
+pub(super) use advice::cause::{describe_cause, describe_lost_quorum};
+pub use advice::new_cluster::advise_force_new_cluster;
+pub(super) use advice::new_cluster::needs_choice_before_start;
+pub use advice::second_cluster::advise_on_two_clusters;
+pub(super) use advice::start::{REMOVE_FORCE_FLAG, advise_revert};
 pub use choice::{Repair, RepairChoice, choose_repair};
 pub(super) use cluster_relation::{old_members, started_members};
 pub use copies::{copy_first, diagnose_on, list_copies, needs_private_copy};

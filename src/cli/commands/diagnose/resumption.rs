@@ -31,7 +31,7 @@ pub(super) async fn read_interruption(
     find_interruption(&journal, evidence, |request, open| {
         match resume_arguments(&request, &open.options, evidence) {
             Some(arguments) => Resumption::Command(arguments),
-            None => Resumption::InDashboard(keys.first(ActionId::Resume).clone()),
+            None => Resumption::InDashboard(keys.first(ActionId::Resume)),
         }
     })
 }

@@ -117,7 +117,7 @@ pub(super) async fn watch(
     let lister = SnapshotLister::new(poll);
     let mut snapshot = latest_snapshot(settings, &collector.evidence, &lister).await;
     let interruption = Box::pin(read_interruption(settings, &collector, &lister, keys)).await;
-    let first = collector.diagnose_with(Input { interruption: interruption.as_ref(), ..Input::default() });
+    let first = collector.diagnose_with(&Input { interruption: interruption.as_ref(), ..Input::default() });
     for f in first.findings().iter().filter(|f| f.kind == FindingKind::Interrupted) {
         notes.push(sentence!(
             "{}; {}",
@@ -134,7 +134,7 @@ pub(super) async fn watch(
             listed_at = Instant::now();
         }
         let input = Input { purpose: Purpose::Watch, sources: snapshot.sources(), ..Input::default() };
-        let diagnosis = collector.diagnose_with(input);
+        let diagnosis = collector.diagnose_with(&input);
         if format == OutputFormat::Table {
             let mut out = text.follow(&diagnosis);
             for note in notes.drain(..) {

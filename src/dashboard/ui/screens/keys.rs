@@ -112,8 +112,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
 /// Draws the parts of the selected row.
 fn draw_inside(state: &State, area: Rect, surface: &mut Surface) {
     let selected = state.selected_key_group().filter(|group| group.is_prefix);
-    let parts =
-        selected.map_or_default(|group| state.shown.keys.table(group, state.shown.display_time));
+    let parts = selected.map_or_default(|group| state.shown.keys.table(group, state.shown.display_time));
     let mut table = TablePane::new(
         title("Inside", selected.map(ToString::to_string)),
         columns(state, parts.title),

@@ -28,8 +28,7 @@ impl RestoreChecks {
             Ok(false) => self.pass("no etcd uses the data directory"),
             Ok(true) if restore.request.moves_pods => self.announce_stop(restore),
             Ok(true) => {
-                let process =
-                    restore.data.process_id().map_or_default(|pid| format!(" (process {pid})"));
+                let process = restore.data.process_id().map_or_default(|pid| format!(" (process {pid})"));
                 let next = self.advise_stop(restore);
                 self.block_until_stopped(format!("etcd runs on this data directory{process}"), next);
             }

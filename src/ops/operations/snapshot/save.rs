@@ -373,8 +373,7 @@ fn verify_contents(
 }
 
 fn summary(file: &Path, metadata: &SnapshotMetadata) -> String {
-    let keys =
-        metadata.status.as_ref().map_or_default(|s| format!(", {}", quantity(s.total_key, "key")));
+    let keys = metadata.status.as_ref().map_or_default(|s| format!(", {}", quantity(s.total_key, "key")));
     let verified = if metadata.verified == Verification::Fast { "checksum" } else { "every byte" };
     let kept = metadata.rollback.map(|point| format!("; retention keeps it until {}", point.end()));
     let kept = kept.unwrap_or_default();

@@ -93,6 +93,7 @@ pub fn foreign_words(kind: InstallationKind, text: &str) -> Vec<&'static str> {
 
 /// Fails if a text is not right for the user of its kind.
 #[track_caller]
+#[allow(clippy::missing_panics_doc, reason = "it is an assertion")]
 pub fn assert_fit(texts: impl IntoIterator<Item = (InstallationKind, String)>) {
     let check = |(kind, text): (InstallationKind, String)| {
         let by_user = if kind.is_managed() { BY_USER } else { &[] };

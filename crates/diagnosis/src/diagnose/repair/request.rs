@@ -35,7 +35,9 @@
 
 use itertools::Itertools;
 
-use super::advice::{advise, advise_new_cluster, stop_silent_members};
+use super::advice::advise;
+use super::advice::new_cluster::advise_new_cluster;
+use super::advice::stop::stop_silent_members;
 use super::choice::{Repair, RepairChoice, RepairSource, choose_repair};
 use super::cluster_relation::{ClusterRelation, RunningPeer, has_joined, running_peers, started_members};
 use super::copies::{describe_newer, diagnose_on, labels, stopped_container};

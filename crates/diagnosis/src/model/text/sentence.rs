@@ -82,10 +82,9 @@ impl Part {
             Self::Flag(name) => format!("--{name}").into(),
             Self::Member(member) => member.label().into(),
             Self::Cluster(name) => format!(" of {name}").into(),
-            Self::Members(_) | Self::Place(_) | Self::Affected(_) => self
-                .as_group()
-                .map_or_default(|(words, group)| format!("{words}{}", group.label()))
-                .into(),
+            Self::Members(_) | Self::Place(_) | Self::Affected(_) => {
+                self.as_group().map_or_default(|(words, group)| format!("{words}{}", group.label())).into()
+            }
         }
     }
 

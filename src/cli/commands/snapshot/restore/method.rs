@@ -47,21 +47,34 @@ fn find_installation(
 ) -> Option<(Installation, Option<EtcdSetup>)> {
     let setup = if settings.pods.is_none() { stored_setups(&HostFiles::this()).next() } else { None };
     let local = setup.as_ref().map(|setup| setup.installation().kind);
-    let kind = settings
-        .chosen_installation()
-        .or(Some(settings.installation_kind()).filter(|kind| *kind != InstallationKind::Unknown))
-        .or(if settings.is_for_this_host() { local } else { None })
-        .or_else(|| Some(remembered_installation(settings)?.kind))
-        .or(local)?;
+    let kind = choose_kind(settings, local)?;
     // Endpoints that the user has chosen can be those of another cluster.
     let setup = if local == Some(kind) && settings.is_for_this_host() { setup } else { None };
-    let installation = setup.as_ref().map(EtcdSetup::installation).unwrap_or(kind.into());
-    let own_dir = installation.data_dir.as_deref().map(resolve);
-    match data_dir.map(resolve) {
-        Some(named) if Some(&named) != own_dir.as_ref() => kind
-            .is_own_data_dir(&named)
-            .then(|| (Installation { data_dir: Some(named), ..kind.into() }, None)),
-        _ => Some((installation, setup)),
+    let installation = setup.as_ref().map_or(kind.into(), EtcdSetup::installation);
+    let named = data_dir.map(resolve);
+    if named.is_none() || named == installation.data_dir.as_deref().map(resolve) {
+        return Some((installation, setup));
+    }
+    if !kind.is_own_data_dir(named.as_deref()?) {
+        return None;
+    }
+    Some((Installation { data_dir: named, ..kind.into() }, None))
+}
+
+/// `local` is the kind of the member on this host. If the user has chosen other endpoints, it counts last.
+fn choose_kind(settings: &Settings, local: Option<InstallationKind>) -> Option<InstallationKind> {
+    if let Some(chosen) = settings.chosen_installation() {
+        return Some(chosen);
+    }
+    if settings.installation_kind() != InstallationKind::Unknown {
+        return Some(settings.installation_kind());
+    }
+    if local.is_some() && settings.is_for_this_host() {
+        return local;
+    }
+    match remembered_installation(settings) {
+        Some(remembered) => Some(remembered.kind),
+        None => local,
     }
 }
 

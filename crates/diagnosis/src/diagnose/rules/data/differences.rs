@@ -47,8 +47,7 @@ fn members_disagree(input: &Evidence<'_>, found: &mut FindingCollector) {
         let line = conflict_line(input.view, conflict);
         match conflict {
             Conflict::MemberListsDiffer { member } => {
-                let first =
-                    input.view.member(*member).map_or_default(|m| input.view.cause_advice(m));
+                let first = input.view.member(*member).map_or_default(|m| input.view.cause_advice(m));
                 let next = first
                     .then(
                         Change::from(advise_on_two_clusters())
