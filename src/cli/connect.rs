@@ -166,14 +166,14 @@ pub async fn first_poll(
 }
 
 /// Says how to reach other members, if the only endpoint does not respond.
-pub fn endpoint_hint(settings: &Settings, view: &ClusterEvidence) -> Option<Sentence> {
-    let endpoint = only_endpoint(view)?;
+pub fn endpoint_hint(settings: &Settings, evidence: &ClusterEvidence) -> Option<Sentence> {
+    let endpoint = only_endpoint(evidence)?;
     match settings.endpoints.origin {
         Origin::Flag(_) | Origin::Env(_) => Some(sentence!(
             "only {endpoint} was asked, and it does not respond; if another member runs, use its \
              endpoint: --endpoints HOST:2379; on the host of a member, run diagnose without --endpoints"
         )),
-        Origin::Default if view.local_etcd.is_none() => Some(sentence!(
+        Origin::Default if evidence.local_etcd.is_none() => Some(sentence!(
             "no endpoint was given or found on this host; use --endpoints, or kubectl etcdtop \
              with a kubeconfig. If kubectl lacks that plugin: {}",
             Part::Command(r#"ln -s etcdtop "$(dirname "$(command -v etcdtop)")/kubectl-etcdtop""#.into())
@@ -182,8 +182,8 @@ pub fn endpoint_hint(settings: &Settings, view: &ClusterEvidence) -> Option<Sent
     }
 }
 
-pub fn print_endpoint_hint(settings: &Settings, view: &ClusterEvidence) {
-    if let Some(hint) = endpoint_hint(settings, view) {
+pub fn print_endpoint_hint(settings: &Settings, evidence: &ClusterEvidence) {
+    if let Some(hint) = endpoint_hint(settings, evidence) {
         note!("{hint}");
     }
 }
@@ -191,7 +191,7 @@ pub fn print_endpoint_hint(settings: &Settings, view: &ClusterEvidence) {
 /// A cluster after its first poll. The polls go on until `poller` is dropped.
 pub struct PolledCluster {
     pub poller: ClusterPoller,
-    pub view: Arc<ClusterEvidence>,
+    pub evidence: Arc<ClusterEvidence>,
     pub dialer: Dialer,
 }
 
@@ -199,8 +199,8 @@ impl PolledCluster {
     pub async fn connect(settings: &Settings, access: ConnectionOptions) -> Result<Self> {
         let options = PollOptions::discover(settings, access).await?;
         let dialer = options.dialer.clone();
-        let (poller, view) = poll_cluster(settings, options).await?;
-        Ok(Self { poller, view, dialer })
+        let (poller, evidence) = poll_cluster(settings, options).await?;
+        Ok(Self { poller, evidence, dialer })
     }
 }
 

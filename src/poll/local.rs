@@ -488,10 +488,10 @@ impl LocalPoller {
     }
 
     /// A search that does not end must not hide a loss of data, so its result is `false`.
-    async fn may_be_tunnel(&self, view: Arc<ClusterEvidence>) -> bool {
+    async fn may_be_tunnel(&self, evidence: Arc<ClusterEvidence>) -> bool {
         let Some(file) = self.options.memory.clone() else { return false };
         let search =
-            self.tunnel_search.run(TUNNEL_TIMEOUT, move |()| may_be_tunnel(&file.typed_endpoints, &view));
+            self.tunnel_search.run(TUNNEL_TIMEOUT, move |()| may_be_tunnel(&file.typed_endpoints, &evidence));
         search.await == Some(true)
     }
 

@@ -185,13 +185,13 @@ impl Observer<'_> {
 
     fn record_marks(&mut self) {
         let Some(faulty) = self.faulty_member.clone() else { return };
-        let view = Arc::clone(self.state.shown.evidence());
-        for m in &view.members {
+        let evidence = Arc::clone(self.state.shown.evidence());
+        for m in &evidence.members {
             if !self.has_symptom(m) {
                 continue;
             }
             let is_electing = m.state == MemberState::NoLeader
-                && view.at.duration_since(m.since).unsigned_abs() <= MAX_ELECTION_TIME;
+                && evidence.at.duration_since(m.since).unsigned_abs() <= MAX_ELECTION_TIME;
             if m.label() == faulty || self.symptom == Symptom::NoSpace {
                 self.marked_at.get_or_insert_with(Instant::now);
             } else if !is_electing {
@@ -241,12 +241,12 @@ impl Observer<'_> {
     /// Returns the cells of the results.
     async fn measure(&mut self, fault: Fault, role: Role) -> Result<[String; 3]> {
         self.watch_for(WARM_UP).await?;
-        let view = Arc::clone(self.state.shown.evidence());
-        let member = view.members.iter().find(|m| m.role == role).ok_or_eyre("the lab has no leader")?;
+        let evidence = Arc::clone(self.state.shown.evidence());
+        let member = evidence.members.iter().find(|m| m.role == role).ok_or_eyre("the lab has no leader")?;
         ensure!(!self.has_symptom(member), "the member is marked before the fault: use an idle machine");
-        let mut slots = (0..view.members.len()).map(MemberSlot::At);
+        let mut slots = (0..evidence.members.len()).map(MemberSlot::At);
         let slot =
-            slots.find(|slot| self.session.slots.id(*slot, &view) == member.id).ok_or_eyre("no slot")?;
+            slots.find(|slot| self.session.slots.id(*slot, &evidence) == member.id).ok_or_eyre("no slot")?;
 
         self.faulty_member = Some(member.label());
         let caused_at = self.run((fault.cause)(slot)).await?;

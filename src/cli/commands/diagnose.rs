@@ -168,15 +168,15 @@ pub async fn observe<'k>(
 }
 
 /// Returns the part of `duration` in which something can be measured. A member that hangs may still respond.
-fn useful_duration(view: &ClusterEvidence, duration: Duration) -> Duration {
+fn useful_duration(evidence: &ClusterEvidence, duration: Duration) -> Duration {
     let may_respond = |state: MemberState| {
         use MemberState::{Connecting, Defragmenting, Hung, Starting};
         state.is_responding() || matches!(state, Connecting | Defragmenting | Hung | Starting)
     };
-    if view.members.iter().any(|m| may_respond(m.state)) {
+    if evidence.members.iter().any(|m| may_respond(m.state)) {
         return duration;
     }
-    if view.members.iter().any(|m| view.is_local(m)) {
+    if evidence.members.iter().any(|m| evidence.is_local(m)) {
         duration.min(HOST_OBSERVATION)
     } else {
         Duration::ZERO

@@ -139,12 +139,12 @@ fn with_reader(
 }
 
 /// Prints the least grant if the user may not read `keys`.
-fn explain_denial(result: Result<Exit>, view: &ClusterEvidence, keys: GrantedKeys<'_>) -> Result<Exit> {
+fn explain_denial(result: Result<Exit>, evidence: &ClusterEvidence, keys: GrantedKeys<'_>) -> Result<Exit> {
     let Err(error) = &result else { return result };
     if !matches!(error.downcast_ref(), Some(KeysError::NoReadPermission)) {
         return result;
     }
-    let grant = view.connection.grant_advice(KeyAccess::Read, keys);
+    let grant = evidence.connection.grant_advice(KeyAccess::Read, keys);
     write_refusal("error", &Refusal::new(error.to_string(), grant));
     Ok(Exit::Failed)
 }

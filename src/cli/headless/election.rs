@@ -19,27 +19,27 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 /// Waits while the member that would send the snapshot has no leader. Returns the view to plan with.
 pub async fn wait_for_leader(
     poller: &ClusterPoller,
-    view: Arc<ClusterEvidence>,
+    evidence: Arc<ClusterEvidence>,
     member: Option<MemberId>,
     args: &RunArgs,
 ) -> Arc<ClusterEvidence> {
-    let Some(source) = source_without_leader(&view, member) else { return view };
+    let Some(source) = source_without_leader(&evidence, member) else { return evidence };
     if args.dry_run {
-        return view;
+        return evidence;
     }
     // Most of `--timeout` stays for the snapshot.
     let limit = args.timeout.map_or(ELECTION_TIMEOUT, |total| ELECTION_TIMEOUT.min(total / 4));
     let text = sentence!("up to {} for an election: {} has no leader", short_duration(limit), source);
     print_row(Tone::Note, "waiting", text);
     let mut views = poller.views();
-    let elected = views.wait_for(|view| {
-        let source = choose_source(view, member, &[]);
-        source.is_some_and(|m| m.state.is_responding() && !has_no_leader(view, m))
+    let elected = views.wait_for(|evidence| {
+        let source = choose_source(evidence, member, &[]);
+        source.is_some_and(|m| m.state.is_responding() && !has_no_leader(evidence, m))
     });
     let _ = timeout(limit, elected).await;
     poller.handle().view()
 }
 
-fn source_without_leader(view: &ClusterEvidence, member: Option<MemberId>) -> Option<&MemberView> {
-    choose_source(view, member, &[]).filter(|m| has_no_leader(view, m))
+fn source_without_leader(evidence: &ClusterEvidence, member: Option<MemberId>) -> Option<&MemberView> {
+    choose_source(evidence, member, &[]).filter(|m| has_no_leader(evidence, m))
 }

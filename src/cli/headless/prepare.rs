@@ -80,23 +80,24 @@ pub(super) async fn confirm_plan(
     request: impl FnOnce(&ClusterEvidence) -> Result<PlanRequest>,
     run: &mut CommandRun,
 ) -> Result<ConfirmedRun, NotStarted> {
-    let PolledCluster { poller, view, dialer } = PolledCluster::connect(settings, access(settings)?).await?;
-    run.cluster_id = view.cluster_id;
-    run.cluster = settings.cluster_name(view.cluster_id);
-    require_reachable(&view)?;
-    let mut request = request(&view)?;
-    let view = match request {
+    let PolledCluster { poller, evidence, dialer } =
+        PolledCluster::connect(settings, access(settings)?).await?;
+    run.cluster_id = evidence.cluster_id;
+    run.cluster = settings.cluster_name(evidence.cluster_id);
+    require_reachable(&evidence)?;
+    let mut request = request(&evidence)?;
+    let evidence = match request {
         PlanRequest::Snapshot { member, .. } => {
-            wait_for_leader(&poller, view, member, &command.args.run).await
+            wait_for_leader(&poller, evidence, member, &command.args.run).await
         }
-        _ => view,
+        _ => evidence,
     };
     let planning = Activity::new("making the plan");
     dispatch::observe(&mut request, &dialer, &poller.handle()).await?;
     let Planned { plan, history, old_snapshots } =
         plan_when_steady(settings, command, &poller, &request).await?;
     run.old_snapshots = old_snapshots;
-    run.change = describe_change(&view);
+    run.change = describe_change(&evidence);
     // At the prompt, the user reads the warning of the plan.
     if let Some(change) = &run.change
         && (command.args.yes || !std::io::stdin().is_terminal())
@@ -106,7 +107,7 @@ pub(super) async fn confirm_plan(
     }
     drop(planning);
     let resume_key = keymap(settings).unwrap_or_default().first(ActionId::Resume);
-    if !is_interruption_settled(&history, &view, &request)
+    if !is_interruption_settled(&history, &evidence, &request)
         && let Some(warning) = interruption_warning(&history, &resume_key)
     {
         print_warning(warning);
@@ -116,11 +117,11 @@ pub(super) async fn confirm_plan(
         Origin::Host { what, .. } => Some(what.clone()),
         _ => None,
     };
-    run.plan_text = PlanText::new(&plan, &view, installation, command.args.run.explain);
+    run.plan_text = PlanText::new(&plan, &evidence, installation, command.args.run.explain);
     run.plan = Some(plan.clone());
     run.is_plan_shown = false;
     let mode = access_mode(settings);
-    let confirmed = check_and_confirm(&plan, &view, &mode, command, run).await;
+    let confirmed = check_and_confirm(&plan, &evidence, &mode, command, run).await;
     if !run.is_plan_shown && plan.blocking_checks().next().is_none() {
         if confirmed.is_ok() {
             run.plan_text.format(&plan, PlanForm::Started).print_on_stderr();
@@ -135,7 +136,7 @@ pub(super) async fn confirm_plan(
 
 async fn check_and_confirm(
     plan: &Plan,
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     mode: &AccessMode,
     command: &PlanCommand<'_>,
     run: &mut CommandRun,
@@ -152,7 +153,7 @@ async fn check_and_confirm(
     if command.args.run.dry_run {
         return Err(NotStarted::DryRun);
     }
-    let typed = confirmation::ask(plan, view, command.args, run).await.map_err(PlanError::Impossible)?;
+    let typed = confirmation::ask(plan, evidence, command.args, run).await.map_err(PlanError::Impossible)?;
     Ok(confirm(plan.clone(), mode, &typed).map_err(|e| PlanError::Impossible(e.to_string().into()))?)
 }
 
@@ -404,7 +405,7 @@ async fn plan(
         space.free.0 = space.free.0.saturating_add(old_snapshots.size().0);
     }
     let input = PlanInput {
-        view: Arc::clone(evidence),
+        evidence: Arc::clone(evidence),
         probes: poll.plan_probes(),
         findings: Diagnoser::once(evidence, &Sources::default()).findings_for_plan(),
         cluster_name: settings.cluster_name(evidence.cluster_id),

@@ -59,16 +59,16 @@ fn short_text_of_each_plan_has_each_warning_and_each_loss() {
     let mut with_copies = 0;
     for file in recorded_states() {
         for input in plan_inputs(&file) {
-            for request in all_requests(&input.view) {
+            for request in all_requests(&input.evidence) {
                 let Ok(plan) = planner::plan(&request, &input) else { continue };
                 let explained =
-                    render(&PlanText::new(&plan, &input.view, None, true).format(&plan, PlanForm::Whole));
+                    render(&PlanText::new(&plan, &input.evidence, None, true).format(&plan, PlanForm::Whole));
                 let risks = risks(&explained);
                 let warnings = plan.checks.iter().filter(|check| check.result == CheckResult::Warn);
                 let mut needed = [losses(&plan), plan.copy_rows.clone()].concat();
                 needed.extend(warnings.map(|check| check.message().reason));
                 needed.extend(risks.iter().map(|&text| text.into()));
-                for short in texts(&PlanText::new(&plan, &input.view, None, false), &plan) {
+                for short in texts(&PlanText::new(&plan, &input.evidence, None, false), &plan) {
                     for text in needed.iter().map(|text| text.to_string().to_lowercase()) {
                         assert!(
                             short.contains(&text),

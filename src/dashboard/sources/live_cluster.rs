@@ -301,8 +301,9 @@ impl<'a> ClusterSource<'a> {
         } else if self.role_task.is_none() {
             self.role_task = self.poller.as_ref().map(|poller| poller.handle().start_role_probe());
         }
-        let view = state.newest().evidence();
-        let is_host_shown = state.screen == Screen::Host && view.members.iter().any(|m| view.is_local(m));
+        let evidence = state.newest().evidence();
+        let is_host_shown =
+            state.screen == Screen::Host && evidence.members.iter().any(|m| evidence.is_local(m));
         if !is_host_shown && !state.newest().findings().iter().any(Finding::needs_usage) {
             self.usage_task = None;
         } else if self.usage_task.is_none() {

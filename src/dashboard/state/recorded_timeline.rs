@@ -140,11 +140,11 @@ impl RecordedTimeline {
     }
 
     fn add_view(&mut self, shown: &Observation, clock_change: SignedDuration) {
-        let view = shown.evidence();
-        self.cluster_id = view.cluster_id.or(self.cluster_id);
-        self.names.extend(view.members.iter().filter_map(|m| Some((m.id?, m.full_label()))));
-        let time = self.time.get_or_insert(Episode { from: view.at, to: view.at });
-        time.to = view.at;
+        let evidence = shown.evidence();
+        self.cluster_id = evidence.cluster_id.or(self.cluster_id);
+        self.names.extend(evidence.members.iter().filter_map(|m| Some((m.id?, m.full_label()))));
+        let time = self.time.get_or_insert(Episode { from: evidence.at, to: evidence.at });
+        time.to = evidence.at;
         for row in &mut self.findings {
             // The diagnoser moves the times of its findings too.
             row.time.from = shift_time(row.time.from, clock_change);
@@ -152,7 +152,7 @@ impl RecordedTimeline {
         }
         let problems = shown.diagnosis.just_ended().iter().chain(shown.findings()).flat_map(Finding::parts);
         for finding in problems.filter(|f| f.is_problem()) {
-            self.add_finding(finding, view.at);
+            self.add_finding(finding, evidence.at);
         }
         for row in self.findings.iter_mut().filter(|row| row.is_open) {
             row.is_open = shown.findings().iter().flat_map(Finding::parts).any(|f| f.key == row.finding.key);

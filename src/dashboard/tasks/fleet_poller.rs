@@ -189,11 +189,11 @@ async fn follow(name: &str, settings: &Settings, updates: &RowUpdates, mut rate:
 fn known_snapshot(
     found: Option<&ContextSnapshots>,
     settings: &Settings,
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
 ) -> KnownSnapshot {
     let Some(ContextSnapshots { journal, saved }) = found else { return KnownSnapshot::default() };
-    let known = saved.as_ref().map(|saved| KnownSnapshot::find(journal, saved, view, |_| None));
-    known.unwrap_or_default().with_max_age(settings.max_snapshot_age(), view)
+    let known = saved.as_ref().map(|saved| KnownSnapshot::find(journal, saved, evidence, |_| None));
+    known.unwrap_or_default().with_max_age(settings.max_snapshot_age(), evidence)
 }
 
 fn summarize(

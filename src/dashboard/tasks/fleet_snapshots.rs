@@ -57,10 +57,10 @@ impl FleetSnapshots {
     fn read(
         &self,
         directory: &Path,
-        view: &ClusterEvidence,
+        evidence: &ClusterEvidence,
         search: &mut OtherToolSearch,
     ) -> Option<ContextSnapshots> {
-        let cluster = view.cluster_id?;
+        let cluster = evidence.cluster_id?;
         let last =
             state_directory().and_then(|journals| history::read(&journals, cluster).last_snapshot_file);
         let of_cluster = |directory: &Path| {
@@ -70,7 +70,7 @@ impl FleetSnapshots {
                 .filter(|s| s.is_of(cluster) || s.metadata.is_none())
                 .cloned()
                 .collect();
-            mark_others(&mut own, view, None);
+            mark_others(&mut own, evidence, None);
             Some(own)
         };
         let elsewhere = last.as_deref().map(directory_of).filter(|other| *other != directory);
@@ -78,7 +78,7 @@ impl FleetSnapshots {
         let journal = OperationHistory { snapshots_elsewhere, ..OperationHistory::default() };
         let mut saved = of_cluster(directory);
         if let Some(saved) = &mut saved {
-            search.mark_newest(saved, directory, view, None);
+            search.mark_newest(saved, directory, evidence, None);
         }
         Some(ContextSnapshots { journal, saved })
     }

@@ -130,19 +130,21 @@ fn screen_keys(state: &State) -> &'static [ActionId] {
 /// Returns false for a change that is useless or risky until the incident is over.
 /// Its key still opens a plan, which says why.
 fn can_help(state: &State, action: &Action) -> bool {
-    let view = state.shown.evidence();
+    let evidence = state.shown.evidence();
     if action.group != Group::Change {
         return true;
     }
     // A snapshot needs no quorum.
     if action.id == ActionId::Snapshot {
-        return state.shown.verdict().kind != VerdictKind::Unreachable && !view.has_peer_quorum();
+        return state.shown.verdict().kind != VerdictKind::Unreachable && !evidence.has_peer_quorum();
     }
-    if view.outage().is_some() {
+    if evidence.outage().is_some() {
         return false;
     }
     match action.id {
-        ActionId::Defragment | ActionId::RollingDefrag if view.has_member_in(MemberState::Defragmenting) => {
+        ActionId::Defragment | ActionId::RollingDefrag
+            if evidence.has_member_in(MemberState::Defragmenting) =>
+        {
             false
         }
         ActionId::Compact | ActionId::Defragment | ActionId::RollingDefrag => {

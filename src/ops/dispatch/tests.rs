@@ -86,8 +86,8 @@ fn later_status_of_the_leader_proves_only_that_a_slow_follower_has_caught_up() {
 
 #[test]
 fn one_voter_of_five_may_be_down_but_not_two() {
-    let action = |view: &ClusterEvidence| StepAction::Defragment { member: id(view, 1) };
-    let check = |view: &ClusterEvidence| check_before(cluster(), &action(view), view);
+    let action = |evidence: &ClusterEvidence| StepAction::Defragment { member: id(evidence, 1) };
+    let check = |evidence: &ClusterEvidence| check_before(cluster(), &action(evidence), evidence);
     for state in [MemberState::Refused, MemberState::Hung, MemberState::Unstarted] {
         let one = with_state(healthy(5), 4, state, "down");
         assert_eq!(check(&one), Met, "{state:?}");
@@ -143,20 +143,24 @@ fn slow_leader_does_not_block_steps() {
 #[test]
 fn nospace_is_only_disarmed_below_the_quota() {
     let with_sizes = |size: u64, in_use: u64| {
-        let mut view = healthy(3);
-        for m in &mut view.members {
+        let mut evidence = healthy(3);
+        for m in &mut evidence.members {
             if let Some(s) = &mut m.status {
                 s.db_quota = Some(Bytes(1_000));
                 s.db_size = Some(Bytes(size));
                 s.db_size_in_use = Some(Bytes(in_use));
             }
         }
-        view.alarms = vec![Alarm { member: id(&view, 0), kind: AlarmKind::NoSpace }];
-        view
+        evidence.alarms = vec![Alarm { member: id(&evidence, 0), kind: AlarmKind::NoSpace }];
+        evidence
     };
-    let check = |view: &ClusterEvidence| {
+    let check = |evidence: &ClusterEvidence| {
         let below = Permille::default();
-        check_before(cluster(), &StepAction::Disarm { member: None, alarm: AlarmKind::NoSpace, below }, view)
+        check_before(
+            cluster(),
+            &StepAction::Disarm { member: None, alarm: AlarmKind::NoSpace, below },
+            evidence,
+        )
     };
     assert_eq!(check(&with_sizes(899, 100)), Met);
     assert!(

@@ -33,13 +33,13 @@ pub(in crate::ops) fn count_removed(view: &ClusterView, revision: Revision) -> u
 
 impl PlanBuilder<'_> {
     pub fn compact(&mut self, keep: KeepRevisions) -> Result<(), PlanError> {
-        let current = self.input.view.revision.ok_or("the current revision is unknown")?;
+        let current = self.input.evidence.revision.ok_or("the current revision is unknown")?;
         let revision = match keep {
             KeepRevisions::From(revision) => revision,
             KeepRevisions::Last(n) => Revision(current.0.saturating_sub_unsigned(n)),
         };
         self.plan.title = sentence!("Compaction{}", self.of_cluster());
-        let compacted = self.input.view.compact_revision.map_or(0, |r| r.0);
+        let compacted = self.input.evidence.compact_revision.map_or(0, |r| r.0);
         let available = current.0.saturating_sub(compacted);
         if revision.0 <= compacted.max(0) {
             self.plan.skipped.push(match keep {
@@ -59,7 +59,7 @@ impl PlanBuilder<'_> {
         }
         self.add_consequence(format!(
             "Removes about {} of {} revisions: all before revision {}. Every key keeps its newest value.",
-            thousands(count_removed(&self.input.view, revision)),
+            thousands(count_removed(&self.input.evidence, revision)),
             format_revision(Revision(available)),
             format_revision(revision)
         ));
@@ -71,7 +71,7 @@ impl PlanBuilder<'_> {
         self.plan.confirm_reason = Some(COMPACTION_IS_FINAL.into());
         self.compact_step(revision);
         let pass_line = format!("revision {} can be compacted", format_revision(revision));
-        self.require(check_before(self.plan.cluster, &self.input.view, revision), pass_line);
+        self.require(check_before(self.plan.cluster, &self.input.evidence, revision), pass_line);
         self.down_voter_check();
         self.snapshot_check();
         Ok(())
@@ -81,7 +81,7 @@ impl PlanBuilder<'_> {
         // A member that is only unreachable from this host can be healthy.
         let mut down = self.voters();
         down.retain(|m| !m.state.is_responding() && m.state != MemberState::OutOfReach);
-        let out_of_reach: Vec<_> = self.input.view.out_of_reach().collect();
+        let out_of_reach: Vec<_> = self.input.evidence.out_of_reach().collect();
         if !down.is_empty() {
             self.warn(sentence!(
                 "no response from {}: a member compacts when it is back",
@@ -101,7 +101,7 @@ impl PlanBuilder<'_> {
         self.step(
             StepAction::Compact { revision },
             format!("compact to revision {}", format_revision(revision)),
-            self.input.view.connection.etcdctl(&format!("compact {} --physical", revision.0)),
+            self.input.evidence.connection.etcdctl(&format!("compact {} --physical", revision.0)),
         );
     }
 }

@@ -32,11 +32,11 @@ use crate::ops::plan::{PlanRequest, Step, StepAction};
 impl PlanBuilder<'_> {
     pub fn disarm(&mut self) -> Result<(), PlanError> {
         self.plan.title = sentence!("Disarming the alarms{}", self.of_cluster());
-        if self.input.view.alarms.is_empty() {
+        if self.input.evidence.alarms.is_empty() {
             return Err(PlanError::NothingToDo("no alarm is raised".into()));
         }
-        let is_corrupt = !self.input.view.alarm_members(AlarmKind::Corrupt).is_empty();
-        let is_full = !self.input.view.alarm_members(AlarmKind::NoSpace).is_empty();
+        let is_corrupt = !self.input.evidence.alarm_members(AlarmKind::Corrupt).is_empty();
+        let is_full = !self.input.evidence.alarm_members(AlarmKind::NoSpace).is_empty();
         // Up to etcd 3.5 disarming one alarm allows writes, whatever else is raised.
         // So CORRUPT must be the first.
         self.disarm_steps(if is_corrupt { AlarmKind::Corrupt } else { AlarmKind::NoSpace });
@@ -66,13 +66,13 @@ impl PlanBuilder<'_> {
     /// Returns `None` for a step that disarms nothing.
     pub fn disarm_condition(&self, step: &Step) -> Option<Condition> {
         let StepAction::Disarm { member, alarm, below } = step.action else { return None };
-        Some(check_before(self.plan.cluster, &self.input.view, member, alarm, below, false))
+        Some(check_before(self.plan.cluster, &self.input.evidence, member, alarm, below, false))
     }
 
     /// Adds one step for NOSPACE, whichever members raise it then, or one step for each member that raises
     /// CORRUPT now.
     pub fn disarm_steps(&mut self, kind: AlarmKind) {
-        let members: Vec<_> = self.input.view.alarm_member_ids(kind).collect();
+        let members: Vec<_> = self.input.evidence.alarm_member_ids(kind).collect();
         if kind == AlarmKind::NoSpace && !members.is_empty() {
             self.disarm_step(None, kind);
             return self.assumption_checks();
@@ -84,22 +84,26 @@ impl PlanBuilder<'_> {
 
     /// `None` means all members that raise the alarm.
     fn disarm_step(&mut self, member: Option<MemberId>, alarm: AlarmKind) {
-        let view = &self.input.view;
+        let evidence = &self.input.evidence;
         let below = self.plan.options.disarm_below.unwrap_or_default();
         let names = match member {
-            Some(id) => view.named(id).into(),
-            None => view.alarm_members(alarm),
+            Some(id) => evidence.named(id).into(),
+            None => evidence.alarm_members(alarm),
         };
         let action = StepAction::Disarm { member, alarm, below };
-        self.step(action, sentence!("disarm {alarm} of {}", names), view.connection.etcdctl("alarm disarm"));
+        self.step(
+            action,
+            sentence!("disarm {alarm} of {}", names),
+            evidence.connection.etcdctl("alarm disarm"),
+        );
     }
 
     /// Disarms NOSPACE, except for hidden voters: the plan leaves their files full.
     pub fn disarm_after_defragmentation(&mut self) {
-        let view = &self.input.view;
-        let (hidden, others): (Vec<_>, Vec<_>) = view
+        let evidence = &self.input.evidence;
+        let (hidden, others): (Vec<_>, Vec<_>) = evidence
             .alarm_member_ids(AlarmKind::NoSpace)
-            .partition(|id| view.voters().any(|m| m.id == Some(*id) && m.is_hidden()));
+            .partition(|id| evidence.voters().any(|m| m.id == Some(*id) && m.is_hidden()));
         if hidden.is_empty() {
             return self.disarm_steps(AlarmKind::NoSpace);
         }
@@ -109,13 +113,13 @@ impl PlanBuilder<'_> {
         self.plan
             .skipped
             .push("the alarms of the other members: writes fail until those are disarmed".into());
-        self.plan.missing.push(sentence!("NOSPACE stays raised, because {}", advise_on_hidden(view)));
+        self.plan.missing.push(sentence!("NOSPACE stays raised, because {}", advise_on_hidden(evidence)));
     }
 
     /// Warns of members whose db size or quota is unknown: disarming NOSPACE assumes that their files are
     /// below the quota.
     fn assumption_checks(&mut self) {
-        let members = self.input.view.members.iter();
+        let members = self.input.evidence.members.iter();
         let started = members.filter(|m| m.listed && m.state != MemberState::Unstarted);
         let (responding, down): (Vec<_>, Vec<_>) = started.partition(|m| m.state.is_responding());
         let unknown: Vec<_> = responding.into_iter().filter(|m| m.quota() == Quota::Unknown).collect();

@@ -14,7 +14,7 @@ impl PlanBuilder<'_> {
     pub fn hash_check(&mut self) {
         self.plan.title = sentence!("Hash check{}", self.of_cluster());
         let mut voters = self.voters();
-        voters.sort_by_key(|m| m.id == self.input.view.leader);
+        voters.sort_by_key(|m| m.id == self.input.evidence.leader);
         let (responding, down): (Vec<_>, Vec<_>) = voters.into_iter().partition(|m| m.state.is_responding());
         let order = Part::members(responding);
         self.add_consequence(sentence!(
@@ -26,9 +26,9 @@ impl PlanBuilder<'_> {
             "Each member reads all its keys, and clients of that member wait with their writes until it \
              has finished.",
         );
-        let etcdctl = self.input.view.connection.etcdctl("endpoint hashkv --cluster");
+        let etcdctl = self.input.evidence.connection.etcdctl("endpoint hashkv --cluster");
         self.step(StepAction::HashCheck, sentence!("compare {}", &order), etcdctl);
-        self.require(check_before(self.plan.cluster, &self.input.view), "two voters or more respond");
+        self.require(check_before(self.plan.cluster, &self.input.evidence), "two voters or more respond");
         self.plan.skipped = down.iter().map(|m| sentence!("{}: {}", *m, m.state.label())).collect();
     }
 }

@@ -28,26 +28,26 @@ use crate::ops::plan::{PlanRequest, Step, StepAction, etcdctl_for_member};
 
 impl PlanBuilder<'_> {
     pub fn move_leader(&mut self, to: MemberId) {
-        let view = &self.input.view;
-        let name = view.named(to);
+        let evidence = &self.input.evidence;
+        let name = evidence.named(to);
         self.plan.title = sentence!("Moving the leader to {}", &name);
         self.add_consequence("Writes wait during the election, usually 10 to 300 ms.");
-        let Some(from) = view.leader else {
-            self.block("no leader, so it cannot be moved", diagnose(view));
+        let Some(from) = evidence.leader else {
+            self.block("no leader, so it cannot be moved", diagnose(evidence));
             return;
         };
         if from == to {
             self.plan.skipped.push(sentence!("{} is already the leader", &name));
             return;
         }
-        self.plan.steps.push(Step::move_leader(view, from, to));
-        if let Some(leader) = view.member(from).filter(|m| m.is_hidden()) {
+        self.plan.steps.push(Step::move_leader(evidence, from, to));
+        if let Some(leader) = evidence.member(from).filter(|m| m.is_hidden()) {
             let reason =
                 sentence!("only the leader {} accepts this call, and this host cannot reach it", leader);
             return self.block(reason, harmless!("run it again on the host of the leader"));
         }
-        if let Some(now) = view.member(from).and_then(|m| quorum_round_trip(view, m))
-            && let Some(then) = view.member(to).and_then(|m| quorum_round_trip(view, m))
+        if let Some(now) = evidence.member(from).and_then(|m| quorum_round_trip(evidence, m))
+            && let Some(then) = evidence.member(to).and_then(|m| quorum_round_trip(evidence, m))
             && is_much_longer(then, now)
         {
             let now = latency(now);
@@ -59,10 +59,10 @@ impl PlanBuilder<'_> {
             ));
         }
         // The engine waits for a sign of life from a hidden voter.
-        let input = StepInput::new(Arc::clone(view), vec![to]);
-        let state = if view.member(to).is_some_and(MemberView::is_hidden) { "active" } else { "healthy" };
+        let input = StepInput::new(Arc::clone(evidence), vec![to]);
+        let state = if evidence.member(to).is_some_and(MemberView::is_hidden) { "active" } else { "healthy" };
         self.require(check_before(self.plan.cluster, &input, to), sentence!("{} is {state}", &name));
-        match view.member(to).and_then(|m| lag(view, m)) {
+        match evidence.member(to).and_then(|m| lag(evidence, m)) {
             None => self.warn(sentence!("the lag of {} is unknown", &name)),
             Some(..=MAX_LAG) => self.pass(sentence!("{} has caught up", &name)),
             Some(lag) => {

@@ -37,9 +37,9 @@ const MAX_IN_USE: f64 = 0.6;
 impl PlanBuilder<'_> {
     /// A member whose quota is smaller than that of the others is soon full again.
     fn small_quota_check(&mut self) {
-        for QuotaUse { member: m, size, quota } in quota_uses(&self.input.view, MemberView::db_size) {
+        for QuotaUse { member: m, size, quota } in quota_uses(&self.input.evidence, MemberView::db_size) {
             if size >= quota
-                && let Some(advice) = self.input.view.advise_larger_quota(size)
+                && let Some(advice) = self.input.evidence.advise_larger_quota(size)
             {
                 self.warn(
                     sentence!("the quota of {} is {quota}, so its db will soon be full again", m)
@@ -54,7 +54,7 @@ impl PlanBuilder<'_> {
 
     /// A learner cannot be defragmented. If its file is full, the next write raises the alarm again.
     fn learner_check(&mut self, below: f64) {
-        let mut sizes = quota_uses(&self.input.view, MemberView::db_size);
+        let mut sizes = quota_uses(&self.input.evidence, MemberView::db_size);
         let full = sizes.find(|used| used.member.learner && used.size.share_of(used.quota) >= below);
         if let Some(QuotaUse { member: m, size, quota }) = full {
             let line =
@@ -65,7 +65,7 @@ impl PlanBuilder<'_> {
     }
 
     pub fn recover(&mut self, directory: Option<&Path>, keep: u64) -> Result<(), PlanError> {
-        if !self.input.view.has_no_space() {
+        if !self.input.evidence.has_no_space() {
             return Err(PlanError::NothingToDo("no NOSPACE alarm is raised".into()));
         }
         self.plan.title = sentence!("Recovery{} from NOSPACE", self.of_cluster());
@@ -92,7 +92,7 @@ impl PlanBuilder<'_> {
             "{first} one member at a time, and disarms the alarm when every db is below {} of its quota.",
             percent(below)
         ));
-        let raise = self.input.view.setting_advice(&AdvisedSetting::Quota);
+        let raise = self.input.evidence.setting_advice(&AdvisedSetting::Quota);
         self.add_consequence(format!(
             "Afterwards find out what fills the database. If the data is needed, {raise}, with one \
              restart at a time. etcd suggests at most 8 GiB."
@@ -108,11 +108,11 @@ impl PlanBuilder<'_> {
     }
 
     fn test_write_step(&mut self) {
-        let view = &self.input.view;
-        if view.voters().any(MemberView::is_hidden) {
+        let evidence = &self.input.evidence;
+        if evidence.voters().any(MemberView::is_hidden) {
             // Otherwise the plan already says that NOSPACE stays raised.
             if self.plan.missing.is_empty() {
-                let advice = advise_on_hidden(view);
+                let advice = advise_on_hidden(evidence);
                 self.plan
                     .skipped
                     .push(sentence!("the test write: other members may still be full, and {}", advice));
@@ -120,17 +120,17 @@ impl PlanBuilder<'_> {
             return;
         }
         let key = self.input.test_key.clone();
-        let put = view.connection.etcdctl(&format!("put {} etcdtop", shell_quoted(&key)));
-        let delete = view.connection.etcdctl(&format!("del {}", shell_quoted(&key)));
+        let put = evidence.connection.etcdctl(&format!("put {} etcdtop", shell_quoted(&key)));
+        let delete = evidence.connection.etcdctl(&format!("del {}", shell_quoted(&key)));
         self.step(StepAction::TestWrite { key }, "write a test key", format!("{put} && {delete}"));
     }
 
     /// A defragmentation does not reduce the size in use.
     fn in_use_check(&mut self, below: f64, keep: u64) {
-        let view = &self.input.view;
-        let full = first_above(view, MemberView::in_use, below);
+        let evidence = &self.input.evidence;
+        let full = first_above(evidence, MemberView::in_use, below);
         let is_full = full.is_some();
-        let found = full.or_else(|| first_above(view, MemberView::in_use, MAX_IN_USE));
+        let found = full.or_else(|| first_above(evidence, MemberView::in_use, MAX_IN_USE));
         let Some(QuotaUse { member: m, size: in_use, quota }) = found else { return };
         let share = percent(in_use.share_of(quota));
         let line = sentence!("{} has {in_use} in use, {share} of its quota {quota}", m);
@@ -142,12 +142,12 @@ impl PlanBuilder<'_> {
             return;
         }
         // The kept revisions may be old ones too.
-        let command = if keep > 0 { recovery_command(view) } else { None };
+        let command = if keep > 0 { recovery_command(evidence) } else { None };
         let next = advise_on_full_quota(
-            view,
+            evidence,
             command.map(|command| Change::new("compact all old revisions").by_shell(command).measured()),
         );
-        let advice = next.print(Reader::Shell, &self.input.view.connection);
+        let advice = next.print(Reader::Shell, &self.input.evidence.connection);
         let reason = match keep {
             0 => "there are no old revisions".into(),
             _ => format!("the plan keeps all revisions (up to {})", thousands(keep)),

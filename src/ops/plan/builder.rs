@@ -25,7 +25,7 @@ use crate::snapshot::{DirectoryError, DirectorySpace};
 /// Everything that the checks of a plan use, at one time.
 #[derive(Clone, Debug, Default)]
 pub struct PlanInput {
-    pub view: Arc<ClusterEvidence>,
+    pub evidence: Arc<ClusterEvidence>,
     pub probes: PlanProbes,
     /// The name that must be typed to confirm a dangerous plan.
     pub cluster_name: String,
@@ -61,12 +61,7 @@ impl PlanInput {
     /// Nothing is known but the view.
     pub fn new(evidence: &ClusterEvidence, cluster_name: &str, test_key: &str) -> Self {
         let evidence = Arc::new(evidence.clone());
-        Self {
-            view: evidence,
-            cluster_name: cluster_name.into(),
-            test_key: test_key.into(),
-            ..Self::default()
-        }
+        Self { evidence, cluster_name: cluster_name.into(), test_key: test_key.into(), ..Self::default() }
     }
 }
 
@@ -142,7 +137,7 @@ pub struct PlanBuilder<'a> {
 
 impl<'a> PlanBuilder<'a> {
     pub fn new(input: &'a PlanInput, cluster: ClusterId, request: &PlanRequest) -> Self {
-        let at = input.view.at;
+        let at = input.evidence.at;
         let nanoseconds = Timestamp::now().subsec_nanosecond();
         let process = std::process::id();
         let plan = Plan {
@@ -165,7 +160,7 @@ impl<'a> PlanBuilder<'a> {
             different_data: input.different_data.clone(),
             is_locked_out: false,
             confirm_reason: None,
-            confirm_name: confirmation_name(&input.view, cluster, &input.cluster_name),
+            confirm_name: confirmation_name(&input.evidence, cluster, &input.cluster_name),
             after_failure: OnStepFailure::Stop,
             options: input.options.clone(),
         };
@@ -175,10 +170,10 @@ impl<'a> PlanBuilder<'a> {
     pub fn finish(mut self) -> Plan {
         let blocks_clients = self.plan.steps.iter().any(|s| s.action.blocks_clients());
         if blocks_clients && let Some(window) = self.plan.options.window {
-            if window.is_open(self.input.view.at) {
+            if window.is_open(self.input.evidence.at) {
                 self.pass(format!("within {window}"));
             } else {
-                let now = self.input.view.at.to_zoned_datetime(TimeZone::system());
+                let now = self.input.evidence.at.to_zoned_datetime(TimeZone::system());
                 self.block(
                     format!("it is {}, outside the window {window}", now.strftime("%H:%M %Z")),
                     harmless!("run it again within the window, or without --window"),
@@ -186,7 +181,7 @@ impl<'a> PlanBuilder<'a> {
             }
         }
         // Under an alarm, other hosts cannot write the lock.
-        let knows_all_hosts = self.input.is_lock_read && self.input.view.alarms.is_empty();
+        let knows_all_hosts = self.input.is_lock_read && self.input.evidence.alarms.is_empty();
         let needs_lock = self.plan.request.properties().needs_lock;
         let other_operation = if needs_lock { self.input.other_operation.as_ref() } else { None };
         match self.input.own_operation.as_ref().or(other_operation) {
@@ -219,7 +214,7 @@ impl<'a> PlanBuilder<'a> {
 
     /// `next` tells the user how to get further.
     pub fn block(&mut self, reason: impl Into<Sentence>, next: NextStep) {
-        let next = next.with_flags(&self.input.view.connection);
+        let next = next.with_flags(&self.input.evidence.connection);
         self.plan.checks.push(PreflightCheck::from_refusal(Refusal::new(reason, next)));
     }
 
@@ -258,7 +253,7 @@ impl<'a> PlanBuilder<'a> {
     }
 
     pub fn voters(&self) -> Vec<&'a MemberView> {
-        self.input.view.voters().collect()
+        self.input.evidence.voters().collect()
     }
 }
 

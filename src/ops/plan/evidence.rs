@@ -14,7 +14,8 @@ impl PlanInput {
     /// `snapshots` are those in [`Self::snapshot_directory`], the newest first.
     #[must_use]
     pub fn with_history(mut self, journal: &OperationHistory, snapshots: &[SavedSnapshot]) -> Self {
-        if let Some(newest) = self.view.cluster_id.and_then(|id| newest_snapshot(journal, snapshots, id)) {
+        if let Some(newest) = self.evidence.cluster_id.and_then(|id| newest_snapshot(journal, snapshots, id))
+        {
             self.last_snapshot = Some(newest.taken_at);
             self.last_snapshot_file = Some(newest.path.clone());
         }
@@ -45,7 +46,7 @@ impl PlanInput {
         }
         let own_plan = own.map(|own| &own.plan.id);
         self.other_operation = match OtherOperation::find(journal, lock, own_plan) {
-            Some(other) => Some(other.describe_with_advice(&self.view.connection)),
+            Some(other) => Some(other.describe_with_advice(&self.evidence.connection)),
             None => other_journal_writer(journal, own_plan),
         };
         self.is_lock_read = *lock != LockStatus::Unknown;

@@ -191,9 +191,9 @@ fn find_different_data(
 /// The table lets this hazard block only through the quorum of a plan, so the engine does not probe.
 fn find_closed_peer_urls(input: &PlanInput) -> Vec<FoundHazard> {
     let mut found = Vec::new();
-    for m in input.probes.closed_peer_urls.iter().filter_map(|id| listed(&input.view, *id)) {
+    for m in input.probes.closed_peer_urls.iter().filter_map(|id| listed(&input.evidence, *id)) {
         let reason = sentence!("this host cannot connect to the peer URL of {}, so it counts as down", m);
-        let change = input.view.installation().by_owner("that URL in --listen-peer-urls", "that address");
+        let change = input.evidence.installation().by_owner("that URL in --listen-peer-urls", "that address");
         let next = harmless!("check that etcd listens there")
             .by_shell("ss -ltnp")
             .on(m)
@@ -234,7 +234,7 @@ fn advise_repair(evidence: &ClusterEvidence, m: &MemberView, different_data: &[M
 
 fn find_hazards(input: &PlanInput) -> Vec<FoundHazard> {
     let mut found = find_closed_peer_urls(input);
-    found.extend(find_in_view(&input.view, &input.different_data));
+    found.extend(find_in_view(&input.evidence, &input.different_data));
     for f in input.findings.iter().flat_map(Finding::parts) {
         let Some(hazard) = hazard_of(f) else { continue };
         let is_lasting = f.life.is_lasting();
@@ -244,7 +244,7 @@ fn find_hazards(input: &PlanInput) -> Vec<FoundHazard> {
         if is_known && !is_lasting && f.peers.is_empty() {
             continue;
         }
-        let refusal = describe_finding(&input.view, f);
+        let refusal = describe_finding(&input.evidence, f);
         for member in affected_members(f, hazard) {
             found.push(FoundHazard { hazard, member, refusal: refusal.clone(), is_lasting });
         }
@@ -348,10 +348,10 @@ impl FoundHazard {
 
     /// Returns the worst response of all steps, until a step has ended the hazard.
     fn response_of_plan(&self, input: &PlanInput, plan: &Plan) -> Response {
-        let mut leader = input.view.leader;
+        let mut leader = input.evidence.leader;
         let mut worst = Response::Ignore;
         for action in plan.steps.iter().map(|step| &step.action) {
-            let Some(step) = classify(action, &input.view, leader) else { continue };
+            let Some(step) = classify(action, &input.evidence, leader) else { continue };
             let mut response = self.response(&step);
             if response == Response::Quorum && can_spare(input, &step.own) {
                 response = Response::Warn;
@@ -371,10 +371,10 @@ impl FoundHazard {
 
 /// Returns whether the quorum survives without the `own` members, and those with a closed peer URL.
 fn can_spare(input: &PlanInput, own: &[MemberId]) -> bool {
-    let view = &input.view;
+    let evidence = &input.evidence;
     let mut costs_vote = false;
     let mut ready_others = 0;
-    for m in view.voters() {
+    for m in evidence.voters() {
         let Some(id) = m.id else { continue };
         if input.probes.closed_peer_urls.contains(&id) {
             continue;
@@ -382,11 +382,11 @@ fn can_spare(input: &PlanInput, own: &[MemberId]) -> bool {
         if own.contains(&id) {
             // A member that is already down costs no vote. A member with a lag still votes.
             costs_vote |= may_be_healthy_voter(m);
-        } else if check_member(view, m) == Condition::Met {
+        } else if check_member(evidence, m) == Condition::Met {
             ready_others += 1;
         }
     }
-    !costs_vote || view.quorum().is_none_or(|quorum| ready_others >= quorum)
+    !costs_vote || evidence.quorum().is_none_or(|quorum| ready_others >= quorum)
 }
 
 impl PlanBuilder<'_> {
@@ -396,7 +396,7 @@ impl PlanBuilder<'_> {
         for mut found in find_hazards(self.input).into_iter().sorted_by_key(|found| !found.is_lasting) {
             // Its other steps prepare for the replacement of a member, which only the comparison can advise.
             if found.hazard == Hazard::DifferentData && matches!(self.plan.request, PlanRequest::Disarm) {
-                found.refusal = Refusal::new(found.refusal.reason, compare_hashes(&self.input.view));
+                found.refusal = Refusal::new(found.refusal.reason, compare_hashes(&self.input.evidence));
             }
             let line = found.refusal.line();
             // Several signals and the log show one slow disk.
@@ -421,14 +421,14 @@ impl PlanBuilder<'_> {
     /// kubectl connects through the API server. While its member does not respond, the API server opens no
     /// new connection. After 80 s, the kubelet of kubeadm restarts the API server.
     pub(in crate::ops) fn own_connection_check(&mut self) {
-        let view = &self.input.view;
-        let Some(pods) = &view.connection.pods else { return };
+        let evidence = &self.input.evidence;
+        let Some(pods) = &evidence.connection.pods else { return };
         let stopped = self.plan.steps.iter().filter_map(|step| match step.action {
             StepAction::Defragment { member }
             | StepAction::Member { change: MemberChange::RemoveMember { member } } => Some(member),
             _ => None,
         });
-        let healthy = stopped.unique().filter_map(|id| view.member(id)).filter(|m| m.state.is_healthy());
+        let healthy = stopped.unique().filter_map(|id| evidence.member(id)).filter(|m| m.state.is_healthy());
         let needed = healthy
             .filter(|m| m.endpoint.as_ref().is_some_and(|e| pods.is_needed_by_api_server(e.host())))
             .collect_vec();

@@ -13,14 +13,14 @@ pub use crate::ops::plan::builder::{PlanError, PlanInput};
 /// # Errors
 /// When there is nothing to do, or too little is known of the cluster.
 pub fn plan(request: &PlanRequest, input: &PlanInput) -> Result<Plan, PlanError> {
-    let Some(cluster) = input.view.cluster_id else {
-        return Err(Refusal::new("no member has responded yet", diagnose(&input.view)).into());
+    let Some(cluster) = input.evidence.cluster_id else {
+        return Err(Refusal::new("no member has responded yet", diagnose(&input.evidence)).into());
     };
-    if let Some(endpoint) = input.view.blocking_proxy() {
+    if let Some(endpoint) = input.evidence.blocking_proxy() {
         return Err(PlanError::Impossible(proxy_line(endpoint).into()));
     }
-    if input.view.member_count() == 0 {
-        return Err(Refusal::new("the member list is unknown", diagnose(&input.view)).into());
+    if input.evidence.member_count() == 0 {
+        return Err(Refusal::new("the member list is unknown", diagnose(&input.evidence)).into());
     }
     let mut builder = PlanBuilder::new(input, cluster, request);
     dispatch::add_steps(&mut builder, request)?;

@@ -11,7 +11,7 @@ impl PlanBuilder<'_> {
         if !self.input.probes.lacks_root_role {
             return;
         }
-        let Some(oldest) = self.input.view.responding().filter_map(release_of).min() else { return };
+        let Some(oldest) = self.input.evidence.responding().filter_map(release_of).min() else { return };
         if self.plan.steps.iter().any(|step| needs_root(step.action.kind(), oldest)) {
             let next = harmless!("use another user of etcd: --user, --cert or --context");
             self.block("permission denied: this plan needs a user with the root role", next);

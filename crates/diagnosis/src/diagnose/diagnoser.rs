@@ -8,7 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::diagnosis::{Diagnosis, select_just_ended};
 use super::events::EventTracker;
-use super::evidence::{Evidence, Sources};
+use super::evidence::{RuleInput, Sources};
 use super::finding::{Finding, FindingKey, worst_problem_of};
 use super::history::ClusterHistory;
 use super::history::past::PastHistory;
@@ -120,8 +120,8 @@ impl Diagnoser {
         } else {
             read_signals(&evidence, &self.history, &timeline)
         };
-        let for_rules = Evidence {
-            view: &evidence,
+        let for_rules = RuleInput {
+            evidence: &evidence,
             history: &self.history,
             timeline: &timeline,
             sources: &input.sources,
@@ -190,7 +190,7 @@ impl Diagnoser {
 }
 
 /// Runs the rules, and continues the life of each finding.
-fn find(tracker: &mut FindingTracker, input: &Evidence<'_>, purpose: Purpose) -> Vec<Finding> {
+fn find(tracker: &mut FindingTracker, input: &RuleInput<'_>, purpose: Purpose) -> Vec<Finding> {
     let mut found = all_rules().flat_map(|rule| rule.run(input)).collect_vec();
     raise_saturation(input, &mut found);
     if purpose.is_series() {
@@ -203,7 +203,7 @@ fn find(tracker: &mut FindingTracker, input: &Evidence<'_>, purpose: Purpose) ->
         shown.append(&mut reopened);
     }
     let mut findings = combine(input, shown);
-    tracker.keep_line_details(&findings, input.view.at);
+    tracker.keep_line_details(&findings, input.evidence.at);
     tracker.keep_culprits(&findings);
     if let Some(line) = input.sources.label_problem {
         let finding = notices::prometheus_labels(line.clone());

@@ -74,8 +74,8 @@ pub struct Sources<'a> {
 
 /// The input of a rule.
 #[derive(Clone, Copy, Debug)]
-pub struct Evidence<'a> {
-    pub view: &'a ClusterEvidence,
+pub struct RuleInput<'a> {
+    pub evidence: &'a ClusterEvidence,
     /// It contains the view too.
     pub history: &'a ClusterHistory,
     pub timeline: &'a Timeline,
@@ -84,26 +84,26 @@ pub struct Evidence<'a> {
     pub signals: &'a [Reading],
 }
 
-impl<'a> Evidence<'a> {
+impl<'a> RuleInput<'a> {
     /// Returns the metrics of a member if they are current. Screens keep showing old ones.
     pub fn fresh(&self, m: &'a MemberView) -> Option<&'a MetricsSample> {
-        current_metrics(self.view, self.history, m)
+        current_metrics(self.evidence, self.history, m)
     }
 
     /// Returns the current metrics of all members.
     pub fn fresh_metrics(&self) -> impl Iterator<Item = &'a MetricsSample> {
-        self.view.members.iter().filter_map(|m| self.fresh(m))
+        self.evidence.members.iter().filter_map(|m| self.fresh(m))
     }
 
     /// Returns the writes of keys, if the user has measured them lately.
     pub fn current_writes(&self) -> Option<&'a WriteReport> {
-        self.sources.writes.filter(|writes| time_between(writes.at, self.view.at) <= WriteReport::MAX_AGE)
+        self.sources.writes.filter(|writes| time_between(writes.at, self.evidence.at) <= WriteReport::MAX_AGE)
     }
 
     /// Returns the sizes of keys, if the user has measured them lately.
     pub fn current_sizes(&self) -> Option<&'a KeySizes> {
         const MAX_KEY_SIZES_AGE: Duration = Duration::from_mins(15);
-        self.sources.key_sizes.filter(|sizes| time_between(sizes.at, self.view.at) <= MAX_KEY_SIZES_AGE)
+        self.sources.key_sizes.filter(|sizes| time_between(sizes.at, self.evidence.at) <= MAX_KEY_SIZES_AGE)
     }
 
     /// Returns the signal that a finding reports.
@@ -121,7 +121,7 @@ impl<'a> Evidence<'a> {
     }
 
     pub fn kept_revisions(&self) -> Option<(u64, Revision)> {
-        kept_revisions(self.view, self.history)
+        kept_revisions(self.evidence, self.history)
     }
 }
 

@@ -13,7 +13,7 @@ mod saturation;
 mod settings;
 mod unknown_cause;
 
-use super::evidence::Evidence;
+use super::evidence::RuleInput;
 use super::finding::Finding;
 use crate::advice::next_step::StepId;
 use crate::model::sentence;
@@ -23,16 +23,16 @@ pub(super) use self::outage::fold_ended_outages;
 pub(super) use self::saturation::raise_saturation;
 
 /// Returns the findings to show. The worst is first, and no later step works against its steps.
-pub(super) fn combine(input: &Evidence<'_>, mut found: Vec<Finding>) -> Vec<Finding> {
-    outage::drop_needless_recovery(input.view, &mut found);
+pub(super) fn combine(input: &RuleInput<'_>, mut found: Vec<Finding>) -> Vec<Finding> {
+    outage::drop_needless_recovery(input.evidence, &mut found);
     for finding in &mut found {
         // A finding that does not last now keeps the limits and the load that the tracker has stored.
         if finding.life.is_lasting() {
             finding.context.settings = settings::find_settings(input, finding);
         }
-        settings::respell_flags(input.view, finding);
+        settings::respell_flags(input.evidence, finding);
     }
-    let mut findings = merge(input.view, found);
+    let mut findings = merge(input.evidence, found);
     for finding in &mut findings {
         finding.context.resource = culprit::search_consumers(input, finding);
         culprit::share_with_parts(input, finding);
@@ -53,7 +53,7 @@ pub(super) fn combine(input: &Evidence<'_>, mut found: Vec<Finding>) -> Vec<Find
     unknown_cause::add_unknown_cause(input, &mut findings);
     // The members of this quorum have no rows, so nothing else shows that the cluster works.
     if let Some(first) = findings.first_mut()
-        && let Some(quorum) = input.view.peer_quorum()
+        && let Some(quorum) = input.evidence.peer_quorum()
     {
         first.context.cluster_observations.push(sentence!("{quorum}").into());
     }
@@ -63,9 +63,9 @@ pub(super) fn combine(input: &Evidence<'_>, mut found: Vec<Finding>) -> Vec<Find
             finding.next = postpone::until_it_returns(std::mem::take(&mut finding.next));
         }
     }
-    outage::fold_outage(input.view, &mut findings);
+    outage::fold_outage(input.evidence, &mut findings);
     for finding in &mut findings {
-        finding.next.remove_programs(&input.view.missing_programs, input.view.local_etcd.is_some());
+        finding.next.remove_programs(&input.evidence.missing_programs, input.evidence.local_etcd.is_some());
     }
     findings
 }

@@ -6,7 +6,7 @@ mod severity;
 use jiff::Timestamp;
 
 pub use self::lines::RecentGroup;
-use super::evidence::Evidence;
+use super::evidence::RuleInput;
 use super::repair::advise_on_unknown_cluster;
 use crate::advice::causes::Remedy;
 use crate::advice::change::harmless;
@@ -17,7 +17,7 @@ use crate::model::{MemberKey, MemberView, NamedMember, Sentence, sentence};
 
 /// A log, and the member that has written it.
 pub struct JudgedLog<'a> {
-    pub input: &'a Evidence<'a>,
+    pub input: &'a RuleInput<'a>,
     /// `None` for a log that the user has named.
     pub member: Option<&'a MemberView>,
     pub name: String,
@@ -28,33 +28,33 @@ pub struct JudgedLog<'a> {
 
 impl<'a> JudgedLog<'a> {
     /// The inspection of a member that is not healthy needs no process, and is repeated more often.
-    pub fn from_member(input: &'a Evidence<'a>, m: &'a MemberView) -> Option<Self> {
+    pub fn from_member(input: &'a RuleInput<'a>, m: &'a MemberView) -> Option<Self> {
         if input.sources.is_lab {
             return None;
         }
-        let inspected = input.view.inspected_log(m).map(|report| (report, input.view.at));
-        let followed = input.view.known_log(m).map(|log| (&log.report, log.read_at));
+        let inspected = input.evidence.inspected_log(m).map(|report| (report, input.evidence.at));
+        let followed = input.evidence.known_log(m).map(|log| (&log.report, log.read_at));
         let (report, read_at) = inspected.or(followed)?;
-        let name = match &input.view.local_etcd {
+        let name = match &input.evidence.local_etcd {
             Some(etcd) if inspected.is_some() && m.name.is_empty() => {
-                input.view.label_of_name(etcd.name.raw())
+                input.evidence.label_of_name(etcd.name.raw())
             }
             _ => m.label(),
         };
         Some(Self { input, member: Some(m), name, report, read_at })
     }
 
-    pub fn from_named_file(input: &'a Evidence<'a>) -> Option<Self> {
-        if !input.view.members.is_empty() {
+    pub fn from_named_file(input: &'a RuleInput<'a>) -> Option<Self> {
+        if !input.evidence.members.is_empty() {
             return None;
         }
-        let etcd = input.view.local_etcd.as_deref()?;
+        let etcd = input.evidence.local_etcd.as_deref()?;
         let report = etcd.log.as_ref()?;
-        Some(Self { input, member: None, name: etcd.name.to_string(), report, read_at: input.view.at })
+        Some(Self { input, member: None, name: etcd.name.to_string(), report, read_at: input.evidence.at })
     }
 
-    pub fn all(input: &'a Evidence<'a>) -> impl Iterator<Item = Self> {
-        let of_members = input.view.members.iter().filter_map(|m| Self::from_member(input, m));
+    pub fn all(input: &'a RuleInput<'a>) -> impl Iterator<Item = Self> {
+        let of_members = input.evidence.members.iter().filter_map(|m| Self::from_member(input, m));
         of_members.chain(Self::from_named_file(input))
     }
 
@@ -63,10 +63,10 @@ impl<'a> JudgedLog<'a> {
     }
 
     pub fn installation(&self) -> Installation {
-        let view = self.input.view;
+        let evidence = self.input.evidence;
         match self.member {
-            Some(m) => view.installation_of(m),
-            None => view.installation(),
+            Some(m) => evidence.installation_of(m),
+            None => evidence.installation(),
         }
     }
 
@@ -76,7 +76,7 @@ impl<'a> JudgedLog<'a> {
         let failure = self.report.last_failure.as_ref().and_then(|error| error.known);
         if cause == Cause::QuotaFull
             && failure == Some(cause)
-            && (!self.is_healthy() || self.input.view.has_no_space())
+            && (!self.is_healthy() || self.input.evidence.has_no_space())
             && let Some(advice) = installation.no_space_exit_advice()
         {
             return advice.measured();
@@ -87,13 +87,13 @@ impl<'a> JudgedLog<'a> {
         let advice = match error.advice(&installation) {
             Some(advice) => advice,
             None if cause.row().remedy == Remedy::UnknownCluster => {
-                advise_on_unknown_cluster(self.input.view, self.member)
+                advise_on_unknown_cluster(self.input.evidence, self.member)
             }
             None => {
                 installation.diagnose_advice("each host").after(harmless!("keep the data of all members"))
             }
         };
-        let has_tls = self.input.view.connection.etcdctl.iter().any(|flag| flag.name == "cacert");
+        let has_tls = self.input.evidence.connection.etcdctl.iter().any(|flag| flag.name == "cacert");
         if is_rejected_client(cause) && self.is_healthy() && has_tls {
             let compare = harmless!("compare its flags with these, which work");
             return advice.then(compare.by(Means::Etcdctl("endpoint status".into())));

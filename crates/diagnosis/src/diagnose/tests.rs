@@ -363,12 +363,14 @@ fn value_below_its_threshold_gives_no_finding() {
 #[test]
 fn first_next_step_depends_on_the_member_states() {
     use MemberState::{Hung, NoLeader, Ok, Refused};
-    let learner = |mut view: ClusterEvidence| {
-        view.members[2].learner = true;
-        view.members[2].role = Role::Learner;
-        view
+    let learner = |mut evidence: ClusterEvidence| {
+        evidence.members[2].learner = true;
+        evidence.members[2].role = Role::Learner;
+        evidence
     };
-    let of = |states: [MemberState; 3]| (0..3).fold(clean(), |view, i| with_state(view, i, states[i], "why"));
+    let of = |states: [MemberState; 3]| {
+        (0..3).fold(clean(), |evidence, i| with_state(evidence, i, states[i], "why"))
+    };
     let found = [
         of([Ok, Ok, Hung]),
         of([Hung, Hung, Hung]),
@@ -376,7 +378,7 @@ fn first_next_step_depends_on_the_member_states() {
         of([NoLeader, Refused, Refused]),
         learner(of([Refused, Refused, Ok])),
     ]
-    .map(|view| diagnosed(&view));
+    .map(|evidence| diagnosed(&evidence));
     assert!(
         found.iter().flatten().flat_map(|f| f.next.commands()).all(|line| !line.contains("member promote"))
     );

@@ -25,7 +25,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use self::absence::{AbsenceReason, explain_absence};
-use super::evidence::Evidence;
+use super::evidence::RuleInput;
 use super::finding::life::{Episode, Life, LifeStage};
 use super::finding::reports::{Culprit, TopLoad};
 use super::finding::{Finding, FindingKind, Onset, OutageRole, RuleId};
@@ -167,7 +167,7 @@ impl TrackedProblem {
     }
 
     /// Returns whether it has ended after the first view, and is neither planned work nor repaired by that.
-    fn has_ended_under_observation(&self, input: &Evidence<'_>) -> bool {
+    fn has_ended_under_observation(&self, input: &RuleInput<'_>) -> bool {
         let finding = &self.worst;
         let history = input.history;
         let Some((time, started_at)) = self.life.extent().zip(history.started_at()) else { return false };
@@ -292,14 +292,14 @@ fn replaces_worst(new: &Finding, worst: &Finding) -> bool {
 }
 
 /// During an outage, the state of a member has no finding of its own. It has started before that finding.
-fn start_of_state(finding: &Finding, input: &Evidence<'_>) -> Timestamp {
-    let now = input.view.at;
+fn start_of_state(finding: &Finding, input: &RuleInput<'_>) -> Timestamp {
+    let now = input.evidence.at;
     if finding.role != Some(OutageRole::MissingMember) {
         return now;
     }
     let mut start = None;
     for key in &finding.members {
-        let Some(m) = key.find(input.view) else { return now };
+        let Some(m) = key.find(input.evidence) else { return now };
         let Some(failed_at) = input.history.watched.failed_since(key) else { return now };
         // It may have failed in another way before.
         start = start.max(Some(failed_at.max(m.since)));
@@ -308,7 +308,7 @@ fn start_of_state(finding: &Finding, input: &Evidence<'_>) -> Timestamp {
 }
 
 /// A stall has its own rule against hiccups, so it needs no delay.
-fn is_stall(finding: &Finding, input: &Evidence<'_>) -> bool {
+fn is_stall(finding: &Finding, input: &RuleInput<'_>) -> bool {
     input.signal_of(finding).is_some_and(Signal::is_slowest_call)
 }
 
@@ -328,8 +328,8 @@ pub(super) struct FindingTracker {
 impl FindingTracker {
     /// Removes the findings that have not lasted long enough.
     /// Those of the first seconds of a run may be old, so they have no delay.
-    pub(super) fn delay(&mut self, found: &mut Vec<Finding>, input: &Evidence<'_>) {
-        let now = input.view.at;
+    pub(super) fn delay(&mut self, found: &mut Vec<Finding>, input: &RuleInput<'_>) {
+        let now = input.evidence.at;
         let known = std::mem::take(&mut self.onsets);
         found.retain(|finding| {
             if finding.rule().onset == Onset::Immediate
@@ -354,10 +354,11 @@ impl FindingTracker {
     }
 
     /// Adds the findings of a view. Returns those to show, without the ended ones.
-    pub(super) fn update(&mut self, found: Vec<Finding>, input: &Evidence<'_>) -> Vec<Finding> {
-        let now = input.view.at;
+    pub(super) fn update(&mut self, found: Vec<Finding>, input: &RuleInput<'_>) -> Vec<Finding> {
+        let now = input.evidence.at;
         // The rules find these again under the name, with what this host knows.
-        self.problems.retain(|problem| !problem.latest.members.iter().any(|key| key.is_renamed(input.view)));
+        self.problems
+            .retain(|problem| !problem.latest.members.iter().any(|key| key.is_renamed(input.evidence)));
         self.problems.retain(|problem| {
             problem.life.ended_at().is_none_or(|at| now.duration_since(at).unsigned_abs() <= RECENT)
         });
@@ -388,8 +389,8 @@ impl FindingTracker {
     }
 
     /// Returns `None` for an old problem that is known already.
-    fn add(&mut self, finding: Finding, input: &Evidence<'_>) -> Option<&TrackedProblem> {
-        let now = input.view.at;
+    fn add(&mut self, finding: Finding, input: &RuleInput<'_>) -> Option<&TrackedProblem> {
+        let now = input.evidence.at;
         let episode = match finding.life.episodes.last() {
             Some(episode) => *episode,
             None => Episode { from: start_of_state(&finding, input), to: now },
@@ -505,7 +506,7 @@ impl FindingTracker {
     }
 
     /// Makes the problems quiet that have ended since the first view, and returns them. Each counts once.
-    pub(super) fn reopen_observed(&mut self, input: &Evidence<'_>) -> Vec<Finding> {
+    pub(super) fn reopen_observed(&mut self, input: &RuleInput<'_>) -> Vec<Finding> {
         let mut reopened = Vec::new();
         for index in (0..self.problems.len()).rev() {
             let problem = &self.problems[index];

@@ -129,7 +129,7 @@ impl Diagnosis {
     }
 }
 
-fn describe_entry(view: &ClusterEvidence, entry: &Entry) -> String {
+fn describe_entry(evidence: &ClusterEvidence, entry: &Entry) -> String {
     use crate::diagnose::timeline::entry::EntryKind::{Election, LostConnection, Outage, Start};
     let kind = match entry.kind {
         Start(start) if start.is_after_boot => "Start after a boot".into(),
@@ -137,9 +137,9 @@ fn describe_entry(view: &ClusterEvidence, entry: &Entry) -> String {
         Start(_) => "Start".into(),
         Election { .. } => "Election".into(),
         Outage { is_over } => if is_over { "Outage" } else { "Outage that lasts" }.into(),
-        LostConnection(peer) => format!("LostConnection({})", view.name_of(peer)),
+        LostConnection(peer) => format!("LostConnection({})", evidence.name_of(peer)),
         kind => format!("{kind:?}"),
     };
-    let member = entry.member.as_ref().map_or("cluster".into(), |key| key.find(view).unwrap().label());
+    let member = entry.member.as_ref().map_or("cluster".into(), |key| key.find(evidence).unwrap().label());
     format!("{}x {member} {kind} {:?}", entry.count, entry.sources)
 }

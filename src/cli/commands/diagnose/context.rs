@@ -52,11 +52,11 @@ pub(super) fn add_hosts(
 ) -> Option<String> {
     let explain = shown == ContextRows::All;
     let mut names = Vec::new();
-    let view = report.evidence();
-    let main = main_member(view, report.findings());
-    for m in view.members.iter().sorted_by_key(|m| Some(*m) != main) {
+    let evidence = report.evidence();
+    let main = main_member(evidence, report.findings());
+    for m in evidence.members.iter().sorted_by_key(|m| Some(*m) != main) {
         let is_main = Some(m) == main;
-        let mut rows = host_rows(view, report.diagnosis.signals(), report.findings(), m, &TimeZone::UTC);
+        let mut rows = host_rows(evidence, report.diagnosis.signals(), report.findings(), m, &TimeZone::UTC);
         if !explain {
             rows.retain(|row| {
                 if row.topic.is_resource() { is_main } else { row.mark.is_some() && !row.is_explained }
@@ -65,7 +65,7 @@ pub(super) fn add_hosts(
         if shown == ContextRows::Marked {
             rows.retain(|row| row.mark.is_some());
         }
-        let log = if explain { view.log_lines(m) } else { Vec::new() };
+        let log = if explain { evidence.log_lines(m) } else { Vec::new() };
         if rows.is_empty() && log.is_empty() {
             continue;
         }
@@ -96,23 +96,25 @@ pub(super) fn add_hosts(
 }
 
 /// Returns the member for the host rows: that of the worst finding, else of this host, else the leader.
-fn main_member<'a>(view: &'a ClusterEvidence, findings: &[Finding]) -> Option<&'a MemberView> {
-    let worst = findings.first().filter(|f| f.is_problem()).map_or_default(|f| f.rows(view));
+fn main_member<'a>(evidence: &'a ClusterEvidence, findings: &[Finding]) -> Option<&'a MemberView> {
+    let worst = findings.first().filter(|f| f.is_problem()).map_or_default(|f| f.rows(evidence));
     let mut candidates =
-        view.members.iter().filter(|m| view.is_local(m) || m.state.is_responding()).collect_vec();
-    candidates.sort_by_key(|m| (!worst.contains(m), !view.is_local(m), m.id != view.leader));
+        evidence.members.iter().filter(|m| evidence.is_local(m) || m.state.is_responding()).collect_vec();
+    candidates.sort_by_key(|m| (!worst.contains(m), !evidence.is_local(m), m.id != evidence.leader));
     candidates.first().copied()
 }
 
 fn describe_host(report: &DiagnosisReport<'_>, m: &MemberView, main: Option<&MemberView>) -> String {
-    let view = report.evidence();
+    let evidence = report.evidence();
     let mut text = m.label();
     // The reader expects the member of this host first.
-    if main.is_some_and(|main| !view.is_local(main)) && view.members.iter().any(|m| view.is_local(m)) {
-        text += if view.is_local(m) { " (this host)" } else { " (another host)" };
+    if main.is_some_and(|main| !evidence.is_local(main))
+        && evidence.members.iter().any(|m| evidence.is_local(m))
+    {
+        text += if evidence.is_local(m) { " (this host)" } else { " (another host)" };
     }
     // The first line of a healthy cluster names its leader.
-    let is_named_leader = report.verdict().kind == VerdictKind::Healthy && m.id == view.leader;
+    let is_named_leader = report.verdict().kind == VerdictKind::Healthy && m.id == evidence.leader;
     if m.state == MemberState::NoLeader {
         text += ", no leader";
     } else if let Some(role) = m.role.label().filter(|_| m.state.is_responding() && !is_named_leader) {
@@ -121,11 +123,12 @@ fn describe_host(report: &DiagnosisReport<'_>, m: &MemberView, main: Option<&Mem
     if Some(m) != main {
         return text;
     }
-    let is_named = view.usage_beside(m).is_some() && report.findings().iter().any(Finding::names_blind_spot);
+    let is_named =
+        evidence.usage_beside(m).is_some() && report.findings().iter().any(Finding::names_blind_spot);
     if !is_named && let Some(reason) = report.resources_of(m).blind_spot {
         return format!("{text}; {reason}");
     }
-    if view.members.iter().any(|other| !view.is_local(other)) {
+    if evidence.members.iter().any(|other| !evidence.is_local(other)) {
         text += "; the other hosts were not read";
     }
     text
@@ -196,7 +199,7 @@ fn group_events(events: &[Event]) -> Vec<Vec<&Event>> {
 
 /// Names what the verdict lacks. Only `explain` lists what a member that is down or on another host implies.
 pub(super) fn add_gaps(out: &mut TextReport, report: &DiagnosisReport<'_>, explain: bool) {
-    let view = report.evidence();
+    let evidence = report.evidence();
     let entries = report.not_read.iter().filter(|entry| explain || !entry.is_expected).collect_vec();
     for entry in entries.iter().unique_by(|entry| (&entry.members, &entry.reason)) {
         let same =
@@ -205,14 +208,14 @@ pub(super) fn add_gaps(out: &mut TextReport, report: &DiagnosisReport<'_>, expla
         let members = if entry.members.is_empty() { "this host".into() } else { entry.members.join(", ") };
         out.row(Tone::Quiet, "not read", format!("{sources} of {members} ({})", entry.reason));
     }
-    if explain && let Some(m) = member_to_ask_for_log(view) {
-        out.row(Tone::Quiet, "log", view.log_check_advice(m));
+    if explain && let Some(m) = member_to_ask_for_log(evidence) {
+        out.row(Tone::Quiet, "log", evidence.log_check_advice(m));
     }
-    let installation = view.installation().row();
-    if !report.has_rates && view.has_responses() {
+    let installation = evidence.installation().row();
+    if !report.has_rates && evidence.has_responses() {
         out.row(Tone::Quiet, "not read", "rates (they need two scrapes of /metrics)");
     }
-    let hidden = view.out_of_reach_names();
+    let hidden = evidence.out_of_reach_names();
     if let Some(reason) = installation.hidden_members.filter(|_| !hidden.is_empty()) {
         out.row(Tone::Quiet, "not read", format!("{hidden} ({reason})"));
     }
@@ -226,10 +229,11 @@ pub(super) fn add_gaps(out: &mut TextReport, report: &DiagnosisReport<'_>, expla
 }
 
 /// Returns `None` if a log was read. The findings about members that are down name their logs already.
-fn member_to_ask_for_log(view: &ClusterEvidence) -> Option<&MemberView> {
-    if view.members.iter().any(|m| view.log_of(m).is_some()) {
+fn member_to_ask_for_log(evidence: &ClusterEvidence) -> Option<&MemberView> {
+    if evidence.members.iter().any(|m| evidence.log_of(m).is_some()) {
         return None;
     }
-    view.responding()
-        .min_by_key(|m| (view.of(m).log.is_none(), view.of(m).host.is_none(), m.id != view.leader))
+    evidence.responding().min_by_key(|m| {
+        (evidence.of(m).log.is_none(), evidence.of(m).host.is_none(), m.id != evidence.leader)
+    })
 }

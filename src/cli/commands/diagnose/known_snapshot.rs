@@ -19,20 +19,30 @@ pub async fn latest_snapshot(
     known.unwrap_or_default().with_max_age(settings.max_snapshot_age(), evidence)
 }
 
-async fn read(settings: &Settings, view: &ClusterEvidence, lister: &SnapshotLister) -> Option<KnownSnapshot> {
+async fn read(
+    settings: &Settings,
+    evidence: &ClusterEvidence,
+    lister: &SnapshotLister,
+) -> Option<KnownSnapshot> {
     let directory = snapshot_dir(settings);
-    if let Some(lost) = view.lost_cluster() {
-        let view = view.clone();
+    if let Some(lost) = evidence.lost_cluster() {
+        let evidence = evidence.clone();
         let search = spawn_blocking(move || {
-            let change = view.alarming_change();
-            find_restore_candidates(state_directory().as_deref(), &directory, lost, context_of(&view), change)
+            let change = evidence.alarming_change();
+            find_restore_candidates(
+                state_directory().as_deref(),
+                &directory,
+                lost,
+                context_of(&evidence),
+                change,
+            )
         });
         return search.await.ok().map(KnownSnapshot::for_restore);
     }
-    let cluster = view.cluster_id?;
+    let cluster = evidence.cluster_id?;
     let reading = spawn_blocking(move || state_directory().map(|journals| history::read(&journals, cluster)));
     let mut history = reading.await.ok().flatten().unwrap_or_default();
     let saved = lister.list_known(directory.clone()).await.ok()?.snapshots;
     lister.list_elsewhere(&mut history, &directory).await;
-    Some(KnownSnapshot::find(&history, &saved, view, |_| None))
+    Some(KnownSnapshot::find(&history, &saved, evidence, |_| None))
 }

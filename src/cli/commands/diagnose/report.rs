@@ -223,9 +223,9 @@ impl<'k> DiagnosisReport<'k> {
     }
 
     fn this_host(&self) -> Option<ThisHost> {
-        let view = self.evidence();
-        for m in view.local_row().map(|(_, m)| m).into_iter().chain(&view.members) {
-            let rows = host_rows(view, self.diagnosis.signals(), self.findings(), m, &TimeZone::UTC);
+        let evidence = self.evidence();
+        for m in evidence.local_row().map(|(_, m)| m).into_iter().chain(&evidence.members) {
+            let rows = host_rows(evidence, self.diagnosis.signals(), self.findings(), m, &TimeZone::UTC);
             if rows.iter().any(|row| !row.topic.is_resource()) {
                 return Some(ThisHost { member: m.label(), rows });
             }

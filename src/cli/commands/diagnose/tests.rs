@@ -124,10 +124,10 @@ fn explain_has_each_sentence_and_command_of_the_json_for_each_recorded_state() {
     }
 }
 
-fn with_local_member(view: ClusterEvidence, free_mib: u64) -> Arc<ClusterEvidence> {
-    let mut view = with_host(view, 0, free_disk(free_mib));
-    view.host_usage = Some(Arc::new(Ok(host_usage())));
-    Arc::new(view)
+fn with_local_member(evidence: ClusterEvidence, free_mib: u64) -> Arc<ClusterEvidence> {
+    let mut evidence = with_host(evidence, 0, free_disk(free_mib));
+    evidence.host_usage = Some(Arc::new(Ok(host_usage())));
+    Arc::new(evidence)
 }
 
 #[test]

@@ -48,10 +48,10 @@ impl DiagnosisReport<'_> {
             out.table(signals::table(self.evidence(), self.diagnosis.signals(), width));
         }
         let Self { observed_since, keys, .. } = self;
-        let view = self.evidence();
+        let evidence = self.evidence();
         let findings = self.findings();
         let signals = self.diagnosis.signals();
-        FindingsText { evidence: view, findings, signals, observed_since: *observed_since, keys, explain }
+        FindingsText { evidence, findings, signals, observed_since: *observed_since, keys, explain }
             .add_to(&mut out);
         out
     }

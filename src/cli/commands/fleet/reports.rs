@@ -53,7 +53,7 @@ struct ContextReport {
     cells: Vec<String>,
     /// The same JSON as for a single cluster.
     json: Box<RawValue>,
-    view: Option<Arc<ClusterEvidence>>,
+    evidence: Option<Arc<ClusterEvidence>>,
 }
 
 /// The place of a cluster in Prometheus. If Prometheus has failed, only the URL is known.
@@ -89,7 +89,7 @@ pub fn status(global: &GlobalArgs) -> Result<Exit> {
     run_for_all(contexts, &format, None, &async |settings: &Settings, access| {
         let status =
             within(context_timeout(settings), status::fetch(settings, access, Reach::Cluster)).await?;
-        let summary = ClusterSummary::new(&status.view, status.verdict.clone(), None);
+        let summary = ClusterSummary::new(&status.evidence, status.verdict.clone(), None);
         let cells = vec![
             or_dash(summary.members.map(|n| format!("{}/{n}", summary.healthy_count))),
             or_dash(summary.tolerated_failures),
@@ -99,8 +99,8 @@ pub fn status(global: &GlobalArgs) -> Result<Exit> {
             or_dash(Some(summary.versions).filter(|v| !v.is_empty())),
             or_dash(summary.revision.map(format_revision)),
         ];
-        let json = to_raw_value(&status::json(&status.view, &status.verdict))?;
-        Ok(ContextReport { exit: status.exit(), verdict: status.verdict, cells, json, view: None })
+        let json = to_raw_value(&status::json(&status.evidence, &status.verdict))?;
+        Ok(ContextReport { exit: status.exit(), verdict: status.verdict, cells, json, evidence: None })
     })
 }
 
@@ -123,7 +123,7 @@ pub fn health(global: &GlobalArgs) -> Result<Exit> {
             or_dash(health.members.iter().filter_map(|m| m.read_time).max().map(latency)),
         ];
         let json = to_raw_value(&health.json())?;
-        Ok(ContextReport { exit: Exit::Plugin(status), verdict: health.verdict, cells, json, view: None })
+        Ok(ContextReport { exit: Exit::Plugin(status), verdict: health.verdict, cells, json, evidence: None })
     })
 }
 
@@ -167,14 +167,14 @@ fn diagnosis_report(report: &DiagnosisReport<'_>) -> Result<ContextReport> {
         or_dash(report.snapshot_age.map(age)),
     ];
     let json = to_raw_value(&report.json())?;
-    let view =
+    let evidence =
         if diagnosis.evidence().is_from_prometheus { None } else { Some(Arc::clone(diagnosis.evidence())) };
     Ok(ContextReport {
         exit: report.exit(),
         verdict: diagnosis.verdict_with_worst_finding(),
         cells,
         json,
-        view,
+        evidence,
     })
 }
 
@@ -194,7 +194,7 @@ fn prometheus_results<'a>(
     if let Some(notice) = &fleet.notice {
         note!("{notice}");
     }
-    let views = contexts.iter().filter_map(|context| context.report.as_ref().ok()?.view.as_deref());
+    let views = contexts.iter().filter_map(|context| context.report.as_ref().ok()?.evidence.as_deref());
     let shown: BTreeSet<_> = views.filter_map(|view| fleet.position_of(view)).collect();
     let mut results = Vec::new();
     for (position, FleetDiagnosis { cluster, diagnosis, summary }) in fleet.diagnoses().enumerate() {

@@ -58,7 +58,7 @@ pub struct MemberHealth {
 pub struct Health {
     pub verdict: Verdict,
     pub members: Vec<MemberHealth>,
-    view: Arc<ClusterEvidence>,
+    evidence: Arc<ClusterEvidence>,
     findings: Vec<Finding>,
 }
 
@@ -66,7 +66,7 @@ pub fn run(global: &GlobalArgs) -> Result<Exit> {
     let settings = settings(global)?;
     print_warnings(&settings);
     let health = run_async(fetch(&settings, access(&settings)?, Reach::ClusterAndHost))?;
-    let mut text = health.format_table(&known_name(&settings, &health.view), StreamStyle::stdout().width);
+    let mut text = health.format_table(&known_name(&settings, &health.evidence), StreamStyle::stdout().width);
     if let Some(found) = describe_found_cluster(&settings) {
         text.empty_line();
         text.field("cluster: ", found);
@@ -86,11 +86,11 @@ pub async fn fetch(settings: &Settings, access: ConnectionOptions, reach: Reach)
     let members = check_members(collector.diagnose(Purpose::Check).evidence(), &dialer).await;
     collector.wait_for_lease_path().await;
     let diagnosis = collector.diagnose(Purpose::Check);
-    let view = Arc::clone(diagnosis.evidence());
+    let evidence = Arc::clone(diagnosis.evidence());
     Ok(Health {
         verdict: diagnosis.verdict().clone(),
         members,
-        view,
+        evidence,
         findings: diagnosis.findings().to_vec(),
     })
 }
@@ -218,8 +218,8 @@ impl Health {
         let is_narrow = !table.fits(width);
         table.narrow(&["ERROR", "ENDPOINT"], width);
         let mut out = match self.verdict_of_reads() {
-            Some(verdict) => format_verdict(name, &self.view, &verdict, &[]),
-            None => format_verdict(name, &self.view, &self.verdict, &self.findings),
+            Some(verdict) => format_verdict(name, &self.evidence, &verdict, &[]),
+            None => format_verdict(name, &self.evidence, &self.verdict, &self.findings),
         };
         out.empty_line();
         out.columns(table);
@@ -246,7 +246,7 @@ impl Health {
         }
         let is_named =
             |m: &MemberView| self.verdict.reason.members().any(|named| named.key == MemberKey::of(m));
-        let mut groups = self.view.problem_groups();
+        let mut groups = self.evidence.problem_groups();
         groups.retain(|group| has_shared_detail(group) && is_named(group[0]));
         groups.iter().filter_map(|group| Some(group[0].detail.as_ref()?.to_string())).collect()
     }
@@ -276,8 +276,8 @@ mod tests {
     }
 
     fn format(verdict: Verdict, members: Vec<MemberHealth>, width: Option<u16>) -> String {
-        let view = Arc::new(crate::testing::healthy(2));
-        let health = Health { verdict, members, view, findings: Vec::new() };
+        let evidence = Arc::new(crate::testing::healthy(2));
+        let health = Health { verdict, members, evidence, findings: Vec::new() };
         health.format_table("prod", width).render(StreamStyle { width, has_color: false })
     }
 
@@ -300,7 +300,7 @@ mod tests {
             }
             let verdict = crate::model::cluster::verdict::assess_cluster(&view);
             let members = view.members.iter().map(MemberHealth::new).collect();
-            let health = Health { verdict, members, view: Arc::new(view), findings: Vec::new() };
+            let health = Health { verdict, members, evidence: Arc::new(view), findings: Vec::new() };
             let text = health.format_table("prod", Some(40)).render(StreamStyle::default());
             assert!(errors.iter().all(|error| text.matches(error).count() == 1), "{text}");
         }

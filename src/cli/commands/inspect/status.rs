@@ -65,7 +65,7 @@ struct MemberJson<'a> {
 }
 
 pub struct StatusReport {
-    pub view: Arc<ClusterEvidence>,
+    pub evidence: Arc<ClusterEvidence>,
     pub verdict: Verdict,
     pub findings: Vec<Finding>,
 }
@@ -74,9 +74,9 @@ pub fn run(global: &GlobalArgs) -> Result<Exit> {
     let settings = settings(global)?;
     print_warnings(&settings);
     let report = run_async(fetch(&settings, access(&settings)?, Reach::ClusterAndHost))?;
-    let name = known_name(&settings, &report.view);
+    let name = known_name(&settings, &report.evidence);
     let text = format_status(&name, describe_found_cluster(&settings), &report, StreamStyle::stdout().width);
-    text.print_as(output_format(&settings), &json(&report.view, &report.verdict))?;
+    text.print_as(output_format(&settings), &json(&report.evidence, &report.verdict))?;
     Ok(report.exit())
 }
 
@@ -90,12 +90,16 @@ pub async fn fetch(settings: &Settings, access: ConnectionOptions, reach: Reach)
 
 impl StatusReport {
     fn new(diagnosis: &Diagnosis) -> Self {
-        let view = Arc::clone(diagnosis.evidence());
-        Self { view, verdict: diagnosis.verdict().clone(), findings: diagnosis.findings().to_vec() }
+        let evidence = Arc::clone(diagnosis.evidence());
+        Self { evidence, verdict: diagnosis.verdict().clone(), findings: diagnosis.findings().to_vec() }
     }
 
     pub fn exit(&self) -> Exit {
-        if is_reachable(&self.view) || self.view.has_peer_quorum() { Exit::Done } else { Exit::Unreachable }
+        if is_reachable(&self.evidence) || self.evidence.has_peer_quorum() {
+            Exit::Done
+        } else {
+            Exit::Unreachable
+        }
     }
 }
 
@@ -205,26 +209,30 @@ fn state_tone(state: MemberState) -> Option<Tone> {
 
 /// `found` is from [`describe_found_cluster`].
 fn format_status(name: &str, found: Option<String>, report: &StatusReport, width: Option<u16>) -> TextReport {
-    let StatusReport { view, verdict, findings } = report;
-    let rows = view.members.iter().map(|m| member_row(m, width.is_none()));
+    let StatusReport { evidence, verdict, findings } = report;
+    let rows = evidence.members.iter().map(|m| member_row(m, width.is_none()));
     let right = COLUMNS.iter().positions(|title| !LEFT_COLUMNS.contains(title)).collect_vec();
     let mut table = Table::new(&COLUMNS, rows, &right);
     table.set_tones(
         "STATE",
-        view.members.iter().map(|m| alarm_as_state(m).map_or(state_tone(m.state), |_| Some(Tone::Critical))),
+        evidence
+            .members
+            .iter()
+            .map(|m| alarm_as_state(m).map_or(state_tone(m.state), |_| Some(Tone::Critical))),
     );
     table.narrow(&OPTIONAL_COLUMNS, width);
 
-    let mut out = format_verdict(name, view, verdict, findings);
+    let mut out = format_verdict(name, evidence, verdict, findings);
     out.empty_line();
     out.columns(table);
     out.empty_line();
-    let cluster = view.cluster_id.map(|id| format!("{name} (id {id})")).into_iter().chain(found).join(", ");
+    let cluster =
+        evidence.cluster_id.map(|id| format!("{name} (id {id})")).into_iter().chain(found).join(", ");
     if !cluster.is_empty() {
         out.field("cluster: ", cluster);
     }
-    out.field("alarms: ", describe_alarms(view));
-    if let (Some(n), VerdictKind::Healthy) = (view.tolerated_failures(), verdict.kind) {
+    out.field("alarms: ", describe_alarms(evidence));
+    if let (Some(n), VerdictKind::Healthy) = (evidence.tolerated_failures(), verdict.kind) {
         out.line(tolerated_failures_text(n));
     }
     out
@@ -239,10 +247,10 @@ mod tests {
     use crate::model::Alarm;
     use crate::testing::{healthy, with_state};
 
-    fn format(view: &ClusterEvidence, width: Option<u16>) -> String {
+    fn format(evidence: &ClusterEvidence, width: Option<u16>) -> String {
         let StatusReport { verdict, findings, .. } =
-            StatusReport::new(&Diagnoser::once(view, &crate::diagnose::Sources::default()));
-        let report = StatusReport { view: Arc::new(view.clone()), verdict, findings };
+            StatusReport::new(&Diagnoser::once(evidence, &crate::diagnose::Sources::default()));
+        let report = StatusReport { evidence: Arc::new(evidence.clone()), verdict, findings };
         let found = Some("found on this host".into());
         format_status("prod", found, &report, width).render(StreamStyle { width, has_color: false })
     }

@@ -47,26 +47,28 @@ struct UpgradeReport {
 pub fn run(global: &GlobalArgs, args: &UpgradeCheckArgs) -> Result<Exit> {
     let (settings, access) = settings_and_access(global)?;
     let report = run_async(async {
-        let PolledCluster { poller, view, dialer } = PolledCluster::connect(&settings, access).await?;
-        let target = args.to.or_else(|| default_target(&view));
-        let backup = latest_snapshot(&settings, &view, &SnapshotLister::new(poller.handle())).await;
+        let PolledCluster { poller, evidence, dialer } = PolledCluster::connect(&settings, access).await?;
+        let target = args.to.or_else(|| default_target(&evidence));
+        let backup = latest_snapshot(&settings, &evidence, &SnapshotLister::new(poller.handle())).await;
         let reader = KeyReader { poll: poller.handle(), dialer };
         let directories = (!args.no_snapshots).then(|| TempDirectories::from_settings(&settings));
-        let evidence = match target {
-            Some(target) => Box::pin(evidence::collect(&reader, &view, target, directories.as_ref())).await,
+        let facts = match target {
+            Some(target) => {
+                Box::pin(evidence::collect(&reader, &evidence, target, directories.as_ref())).await
+            }
             None => UpgradeEvidence::default(),
         };
-        let checks = check_upgrade(&view, &backup.sources(), target, &evidence);
-        let left = target.into_iter().flat_map(|to| members_below(&view, Release(to.0, to.1, 0)));
+        let checks = check_upgrade(&evidence, &backup.sources(), target, &facts);
+        let left = target.into_iter().flat_map(|to| members_below(&evidence, Release(to.0, to.1, 0)));
         Ok(UpgradeReport {
-            at: view.at,
-            cluster_id: view.cluster_id,
-            versions: view.versions(),
+            at: evidence.at,
+            cluster_id: evidence.cluster_id,
+            versions: evidence.versions(),
             to: target.map(|to| to.to_string()),
             severity: checks.iter().filter_map(UpgradeCheck::severity).max(),
             complete: checks.iter().all(|check| check.not_checked.is_empty()),
             checks,
-            not_visible: not_visible(&view, target),
+            not_visible: not_visible(&evidence, target),
             order: left.map(MemberView::label).collect(),
         })
     })?;

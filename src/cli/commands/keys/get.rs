@@ -47,9 +47,9 @@ pub fn run(global: &GlobalArgs, args: &GetArgs) -> Result<Exit> {
     let (settings, access) = settings_and_access(global)?;
     let format = output_format(&settings);
     run_async(async {
-        let PolledCluster { view, dialer, .. } = PolledCluster::connect(&settings, access).await?;
-        if !is_reachable(&view) {
-            failure!("{}", verdict_line(&first_verdict(&view)));
+        let PolledCluster { evidence, dialer, .. } = PolledCluster::connect(&settings, access).await?;
+        if !is_reachable(&evidence) {
+            failure!("{}", verdict_line(&first_verdict(&evidence)));
             return Ok(Exit::Unreachable);
         }
         let key = args.key.as_encoded_bytes();
@@ -57,21 +57,22 @@ pub fn run(global: &GlobalArgs, args: &GetArgs) -> Result<Exit> {
         let reading = async {
             if args.history {
                 let history =
-                    read(&view, &dialer, async |member| member.key_history(key, limit).await).await?;
+                    read(&evidence, &dialer, async |member| member.key_history(key, limit).await).await?;
                 return print_history(history, form, &args.key_output, format);
             }
-            let Some(stored) = read(&view, &dialer, async |member| member.get_key(key, limit).await).await?
+            let Some(stored) =
+                read(&evidence, &dialer, async |member| member.get_key(key, limit).await).await?
             else {
                 bail!(
                     "there is no key {}. For a deleted key, use --history, or etcdtop snapshot get FILE KEY. \
                  To see the full paths: {}",
                     args.key.display(),
-                    view.connection.etcdtop("keys")
+                    evidence.connection.etcdtop("keys")
                 );
             };
             args.key_output.print(form, format, &stored, None)
         };
-        super::explain_denial(reading.await, &view, GrantedKeys::Key(key))
+        super::explain_denial(reading.await, &evidence, GrantedKeys::Key(key))
     })
 }
 

@@ -147,12 +147,12 @@ fn list(global: &GlobalArgs, settings: &Settings) -> Result<Exit> {
         return run_async(member_list::print(settings, format));
     }
     let report = run_async(status::fetch(settings, access(settings)?, Reach::ClusterAndHost))?;
-    let status::StatusReport { view, verdict, findings } = &report;
-    let mut text = format_members(view, StreamStyle::stdout().width);
-    text.append(format_verdict("", view, verdict, findings));
+    let status::StatusReport { evidence, verdict, findings } = &report;
+    let mut text = format_members(evidence, StreamStyle::stdout().width);
+    text.append(format_verdict("", evidence, verdict, findings));
     text.print()?;
     // The peer check gives a verdict, but no member list.
-    Ok(if view.has_peer_quorum() { Exit::Unreachable } else { report.exit() })
+    Ok(if evidence.has_peer_quorum() { Exit::Unreachable } else { report.exit() })
 }
 
 /// A script that cuts the table at commas would find no member, and report no error.

@@ -195,8 +195,8 @@ fn save(
         VerifyChoice::Full => VerifyLevel::Full,
         VerifyChoice::Drill => VerifyLevel::Drill,
     };
-    let request = |view: &ClusterEvidence| {
-        let member = args.member.as_ref().map(|m| find_member(view, m)).transpose()?;
+    let request = |evidence: &ClusterEvidence| {
+        let member = args.member.as_ref().map(|m| find_member(evidence, m)).transpose()?;
         Ok(PlanRequest::Snapshot { member, directory: directory.into(), name: name.map(Into::into), verify })
     };
     let options = RunOptions { hold_policy: HoldPolicy::from_flag(args.no_hold), ..RunOptions::default() };

@@ -102,25 +102,29 @@ fn incomplete(reason: impl std::fmt::Display) -> color_eyre::Report {
 }
 
 async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
-    let PolledCluster { poller, view, dialer } = PolledCluster::connect(settings, access(settings)?).await?;
-    require_reachable(&view)?;
+    let PolledCluster { poller, evidence, dialer } =
+        PolledCluster::connect(settings, access(settings)?).await?;
+    require_reachable(&evidence)?;
     // The plan chooses the member and makes the checks, as for a file. Its step is not used.
-    let member = args.member.as_ref().map(|m| find_member(&view, m)).transpose()?;
+    let member = args.member.as_ref().map(|m| find_member(&evidence, m)).transpose()?;
     let request =
         PlanRequest::Snapshot { member, directory: ".".into(), name: None, verify: VerifyLevel::Fast };
-    let view = wait_for_leader(&poller, view, member, &args.run).await;
-    let view = add_host_evidence(&poller.handle(), view, &request).await;
-    let findings = Diagnoser::once(&view, &Sources::default()).findings_for_plan();
-    let history = read_journal(&view).unwrap_or_default();
-    let name = settings.cluster_name(view.cluster_id);
-    let input =
-        PlanInput { findings, different_data: history.different_data, ..PlanInput::new(&view, &name, "") };
+    let evidence = wait_for_leader(&poller, evidence, member, &args.run).await;
+    let evidence = add_host_evidence(&poller.handle(), evidence, &request).await;
+    let findings = Diagnoser::once(&evidence, &Sources::default()).findings_for_plan();
+    let history = read_journal(&evidence).unwrap_or_default();
+    let name = settings.cluster_name(evidence.cluster_id);
+    let input = PlanInput {
+        findings,
+        different_data: history.different_data,
+        ..PlanInput::new(&evidence, &name, "")
+    };
     let plan = plan(&request, &input).wrap_err(NOT_SAVED)?;
     if let Some(reason) = plan.refusal() {
         return Err(PlanError::from(reason)).wrap_err(NOT_SAVED);
     }
     print_warnings(&plan.checks);
-    let source = plan.steps.iter().find_map(|step| view.member(step.action.member()?));
+    let source = plan.steps.iter().find_map(|step| evidence.member(step.action.member()?));
     let source = source.ok_or_eyre("the member has no id yet: choose another one with --member")?;
     if args.run.dry_run {
         note!("--dry-run: a snapshot of {} would go to standard output", source.label());
@@ -139,12 +143,12 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
          {sha256}. To check its pages, use etcdtop snapshot verify on the stored file",
         member.name
     );
-    if let Some(token) = describe_needed_token(&HostFiles::this(), view.installation().kind) {
+    if let Some(token) = describe_needed_token(&HostFiles::this(), evidence.installation().kind) {
         note!("{token}");
     }
     let mut problems = Vec::new();
-    problems.extend(check_v2_keys(settings, args, find_v2_keys(&dialer, &view).await));
-    if has_no_leader(&view, source) {
+    problems.extend(check_v2_keys(settings, args, find_v2_keys(&dialer, &evidence).await));
+    if has_no_leader(&evidence, source) {
         problems.push(describe_missing_leader(settings));
     }
     let mut text = TextReport::default();
@@ -154,7 +158,7 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Result<Exit> {
     if !problems.is_empty() {
         text.print_on_stderr();
     }
-    if let Some(change) = describe_change(&view)
+    if let Some(change) = describe_change(&evidence)
         && !args.no_hold
     {
         let reason = sentence!("the snapshot was saved, but {}", change.reason);

@@ -95,10 +95,10 @@ enum UserChange {
 
 impl PlanDialog {
     pub fn fields(&self) -> Vec<PlanField> {
-        let view = &self.evidence.view;
+        let evidence = &self.evidence.evidence;
         let mut fields: Vec<_> = self.texts.keys().copied().collect();
         if let PlanRequest::Defragment(options) = &self.request
-            && (options.compact.is_some() || options.members.is_empty() && view.old_revisions() > 0)
+            && (options.compact.is_some() || options.members.is_empty() && evidence.old_revisions() > 0)
         {
             fields.push(PlanField::CompactFirst);
         }
@@ -108,10 +108,10 @@ impl PlanDialog {
         if matches!(self.request, PlanRequest::Snapshot { .. }) {
             fields.extend([PlanField::Source, PlanField::Verify]);
         }
-        if can_move_leader(view) && self.defragmented_members().any(|m| m.role == Role::Leader) {
+        if can_move_leader(evidence) && self.defragmented_members().any(|m| m.role == Role::Leader) {
             fields.push(PlanField::MoveLeader);
         }
-        if self.evidence.options.ignores_liveness_probe || self.plan.find_fatal_stall(view).is_some() {
+        if self.evidence.options.ignores_liveness_probe || self.plan.find_fatal_stall(evidence).is_some() {
             fields.push(PlanField::IgnoreProbe);
         }
         if self.request.properties().snapshot_first != SnapshotFirst::Never {
@@ -124,7 +124,7 @@ impl PlanDialog {
     }
 
     fn defragmented_members(&self) -> impl Iterator<Item = &MemberView> {
-        self.plan.steps.iter().filter_map(|s| self.evidence.view.member(s.action.defragmented_member()?))
+        self.plan.steps.iter().filter_map(|s| self.evidence.evidence.member(s.action.defragmented_member()?))
     }
 
     /// Returns the first field that the user must still fill in.
@@ -154,7 +154,7 @@ impl PlanDialog {
     /// Returns the member that the snapshot is saved from.
     pub fn source(&self) -> Option<&MemberView> {
         let step = self.plan.steps.iter().find(|step| step.action.kind() == StepKind::Snapshot)?;
-        self.evidence.view.member(step.action.member()?)
+        self.evidence.evidence.member(step.action.member()?)
     }
 
     pub(crate) fn on_key(&mut self, key: Key) -> DialogResult {
@@ -283,10 +283,10 @@ impl PlanDialog {
             }
             (PlanField::CompactFirst, PlanRequest::Defragment(DefragOptions { compact, .. })) => {
                 *compact =
-                    if compact.is_some() { None } else { Some(self.evidence.view.revisions_to_keep()) };
+                    if compact.is_some() { None } else { Some(self.evidence.evidence.revisions_to_keep()) };
             }
             (PlanField::Source, PlanRequest::Snapshot { member, .. }) => {
-                let listed = self.evidence.view.responding().filter(|m| m.listed && m.id.is_some());
+                let listed = self.evidence.evidence.responding().filter(|m| m.listed && m.id.is_some());
                 let ids: Vec<_> = listed.map(|m| m.id).collect();
                 *member = if ids.is_empty() { None } else { next_field(&ids, source, by) };
             }
@@ -387,8 +387,11 @@ impl PlanDialog {
         else {
             return false;
         };
-        let endangered = self.defragmented_members().filter(|m| self.evidence.view.can_snapshot_fill_disk(m));
-        endangered.filter_map(|m| self.evidence.view.data_disk(m)).any(|disk| space.free.0 / 2 <= disk.free.0)
+        let endangered =
+            self.defragmented_members().filter(|m| self.evidence.evidence.can_snapshot_fill_disk(m));
+        endangered
+            .filter_map(|m| self.evidence.evidence.data_disk(m))
+            .any(|disk| space.free.0 / 2 <= disk.free.0)
     }
 
     fn count(&self, result: CheckResult) -> usize {
@@ -410,7 +413,7 @@ impl PlanDialog {
         }
         // In a form, enter also leads to the next field.
         let is_required = self.plan.required_name().is_some() || !self.texts.is_empty();
-        let mut other_names = dialog_names(&self.plan, &self.evidence.view);
+        let mut other_names = dialog_names(&self.plan, &self.evidence.evidence);
         let name = other_names.remove(0);
         self.confirmation = Confirmation { name, other_names, is_required, typed: Input::default() };
     }
@@ -460,7 +463,7 @@ impl PlanDialog {
     }
 
     fn has_lost_member(&self, view: &ClusterView) -> bool {
-        working_members(&self.evidence.view).any(|old| working_members(view).all(|m| m.id != old.id))
+        working_members(&self.evidence.evidence).any(|old| working_members(view).all(|m| m.id != old.id))
     }
 
     /// The role and the peer URLs are probed only after the dialog has opened.
@@ -475,7 +478,7 @@ impl PlanDialog {
     /// Returns whether a check has cleared.
     pub(crate) fn update_checks(&mut self, evidence: PlanInput) -> bool {
         let has_older_probes = self.has_older_probes(&evidence.probes);
-        let has_lost_member = self.has_lost_member(&evidence.view);
+        let has_lost_member = self.has_lost_member(&evidence.evidence);
         let evidence = PlanInput { options: self.evidence.options.clone(), ..evidence };
         let mut new = Self { evidence, ..self.clone() };
         new.make_plan();

@@ -23,12 +23,12 @@ impl State {
         {
             return harmless!("wait until the operation has finished");
         }
-        let view = self.shown.evidence();
-        let mut members = view
+        let evidence = self.shown.evidence();
+        let mut members = evidence
             .members
             .iter()
             .filter(|m| finding.members.is_empty() || finding.members.contains(&MemberKey::of(m)));
-        let has_log = members.any(|m| view.log_of(m).is_some());
+        let has_log = members.any(|m| evidence.log_of(m).is_some());
         if has_log { finding.next.clone().with_log_screen() } else { finding.next.clone() }
     }
 

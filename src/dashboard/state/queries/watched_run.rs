@@ -37,9 +37,9 @@ pub struct WatchedRun {
 impl WatchedRun {
     /// Returns the newest run, unless it is old, its stalls are too short to notice, or etcdtop has defragmented since.
     pub fn find(observation: &Observation) -> Option<Self> {
-        let view = observation.evidence();
+        let evidence = observation.evidence();
         let mut steps = Vec::<Defragmentation>::new();
-        let mut started_at = view.at;
+        let mut started_at = evidence.at;
         for known in observation.defragmentations.iter().rev().filter(|known| known.is_dated()) {
             let is_repeated = steps.iter().any(|step| step.member == known.member);
             if known.is_planned || is_repeated || time_between(known.to, started_at) > MAX_MEMBER_PAUSE {
@@ -60,7 +60,7 @@ impl WatchedRun {
             return None;
         }
         let may_continue =
-            steps.len() < view.voter_count() && time_between(newest.to, view.at) < DETECTION_TIME;
+            steps.len() < evidence.voter_count() && time_between(newest.to, evidence.at) < DETECTION_TIME;
         let is_running = may_continue || steps.iter().any(Defragmentation::is_running);
         steps.sort_by_key(Defragmentation::started_at);
         let finished_at = if is_running { None } else { Some(newest.to) };

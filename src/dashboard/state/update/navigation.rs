@@ -52,9 +52,9 @@ pub(super) fn show(state: &mut State, screen: Screen) {
 
 /// The Host screen has most to show for a member of this host.
 fn select_local_member(state: &mut State) {
-    let view = state.shown.evidence();
-    let mut members = state.members().selected().into_iter().chain(&view.members);
-    if let Some(key) = members.find(|m| view.is_local(m)).and_then(ListRow::key) {
+    let evidence = state.shown.evidence();
+    let mut members = state.members().selected().into_iter().chain(&evidence.members);
+    if let Some(key) = members.find(|m| evidence.is_local(m)).and_then(ListRow::key) {
         list::select_member(state, key);
     }
 }
@@ -277,10 +277,10 @@ fn findings_with_start(state: &State) -> Vec<(Finding, Option<Timestamp>)> {
 }
 
 fn member_to_select<'a>(state: &'a State, finding: &Finding) -> Option<&'a MemberView> {
-    let view = state.shown.evidence();
-    let mut members = finding.members.iter().filter_map(|key| key.find(view));
+    let evidence = state.shown.evidence();
+    let mut members = finding.members.iter().filter_map(|key| key.find(evidence));
     // Only a member of this host has consumers to show.
-    if let Some(member) = members.find(|m| !finding.needs_usage() || view.is_local(m)) {
+    if let Some(member) = members.find(|m| !finding.needs_usage() || evidence.is_local(m)) {
         return Some(member);
     }
     fullest_member(state, finding.shown_pane())

@@ -16,10 +16,10 @@ use crate::ops::plan::planner::PlanInput;
 use crate::ops::plan::{DefragOptions, KeepRevisions, PlanRequest, VerifyLevel};
 
 pub(super) fn open(state: &mut State, id: ActionId) {
-    let view = state.newest().evidence();
+    let evidence = state.newest().evidence();
     let request = match id {
         ActionId::Compact if offers_full_compaction(state) => PlanRequest::Compact(KeepRevisions::Last(0)),
-        ActionId::Compact => PlanRequest::Compact(KeepRevisions::Last(view.revisions_to_keep())),
+        ActionId::Compact => PlanRequest::Compact(KeepRevisions::Last(evidence.revisions_to_keep())),
         ActionId::RollingDefrag => PlanRequest::Defragment(DefragOptions::default()),
         ActionId::Snapshot => {
             let directory = state.session.snapshot_path.clone();
@@ -134,14 +134,14 @@ pub(super) fn resume_obstacle(
 /// A plan is made from the newest observation, never from an earlier time on screen.
 fn evidence(state: &State) -> PlanInput {
     let Observation { diagnosis, operations, snapshots, hashes, diagnoser, .. } = state.newest();
-    let view = diagnosis.evidence();
+    let evidence = diagnosis.evidence();
     let input = PlanInput {
-        view: view.clone(),
+        evidence: evidence.clone(),
         probes: operations.probes.clone(),
         findings: diagnosis.findings_for_plan().into_iter().chain(diagnoser.hidden_findings()).collect(),
         defragmentations: diagnoser.history().defragmentations.clone(),
         defrag_delay: state.session.demo.and_then(|guide| guide.defrag_delay),
-        cluster_name: state.session.cluster_name(view.cluster_id),
+        cluster_name: state.session.cluster_name(evidence.cluster_id),
         endpoints: state.session.endpoints.clone(),
         test_key: state.session.proof_key.clone(),
         // The journal may lack a hash check of this process.

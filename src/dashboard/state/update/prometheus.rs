@@ -111,9 +111,9 @@ mod tests {
 
     #[test]
     fn change_during_a_gap_is_an_event_after_it() {
-        let from_prometheus = |mut view: ClusterEvidence| {
-            view.is_from_prometheus = true;
-            view
+        let from_prometheus = |mut evidence: ClusterEvidence| {
+            evidence.is_from_prometheus = true;
+            evidence
         };
         let mut state = state_with(from_prometheus(healthy(3)));
         show(

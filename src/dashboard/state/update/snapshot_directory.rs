@@ -50,9 +50,9 @@ pub(super) fn prune(state: &mut State) {
             saved.is_damaged = true;
         }
     }
-    let view = state.shown.evidence();
-    let Some(cluster) = view.cluster_id else { return };
-    let name = confirmation_name(view, cluster, &state.session.cluster_name(view.cluster_id));
+    let evidence = state.shown.evidence();
+    let Some(cluster) = evidence.cluster_id else { return };
+    let name = confirmation_name(evidence, cluster, &state.session.cluster_name(evidence.cluster_id));
     state.overlay = Some(Overlay::Prune(Box::new(PruneDialog::new(snapshots, state.shown.data_time, name))));
 }
 

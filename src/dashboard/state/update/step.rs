@@ -41,8 +41,10 @@ pub(super) fn perform(state: &mut State, finding: &Finding) -> bool {
 
 /// Several members can run on this host, each with a disk of its own.
 fn show_host(state: &mut State, finding: &Finding) {
-    let view = state.shown.evidence();
-    if let Some(key) = finding.rows(view).into_iter().find(|m| view.is_local(m)).and_then(ListRow::key) {
+    let evidence = state.shown.evidence();
+    if let Some(key) =
+        finding.rows(evidence).into_iter().find(|m| evidence.is_local(m)).and_then(ListRow::key)
+    {
         list::select_member(state, key);
     }
     navigation::show(state, Screen::Host);

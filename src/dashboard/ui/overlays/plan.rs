@@ -138,7 +138,7 @@ fn effect(state: &State, dialog: &PlanDialog) -> Vec<Sentence> {
     if plan.steps.is_empty() && dialog.empty_field().is_none() {
         return plan.data_consequences.clone();
     }
-    let effect = plan.effect(&dialog.evidence.view, &state.keymap.first(ActionId::RollingDefrag));
+    let effect = plan.effect(&dialog.evidence.evidence, &state.keymap.first(ActionId::RollingDefrag));
     [effect.summary.as_slice(), &plan.data_consequences].concat()
 }
 
@@ -161,7 +161,7 @@ fn check_rows(state: &State, dialog: &PlanDialog, columns: u16, detail: CheckDet
     let mut rows = Vec::new();
     let passed = plan.checks.iter().filter(|c| c.result == CheckResult::Pass).count();
     if dialog.can_start() && passed > 0 {
-        let since = time_between(dialog.evidence.view.at, state.shown.data_time);
+        let since = time_between(dialog.evidence.evidence.at, state.shown.data_time);
         let when = (since.as_secs() >= 60).then(|| format!(" {} ago", age(since)));
         rows.push(marked(Mark::Done, spans![count(passed, "check"), " passed", when]));
     }
@@ -234,7 +234,7 @@ fn step_rows(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine
     let mut rows = match plan.request {
         _ if plan.is_plain_defragmentation() => member_rows(state, dialog, columns),
         PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. } => {
-            fit_titles(recovery_plan::steps(&dialog.evidence.view, plan), columns)
+            fit_titles(recovery_plan::steps(&dialog.evidence.evidence, plan), columns)
         }
         // The sentence about the effect already describes the steps.
         PlanRequest::Compact(_) | PlanRequest::Snapshot { .. } | PlanRequest::Delete(_) => Vec::new(),
@@ -265,14 +265,14 @@ fn fit_titles(steps: Vec<[StyledLine; 3]>, columns: u16) -> Vec<StyledLine> {
 
 /// Returns a row for each member: its number, name, db size before and after, and stall. A bar gets the rest.
 fn member_rows(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine> {
-    let view = &dialog.evidence.view;
+    let evidence = &dialog.evidence.evidence;
     let members =
         PlanRow::list(dialog.plan.steps.iter().filter(|s| s.action.defragmented_member().is_some()));
     let largest = members.iter().filter_map(|row| row.step.before).max().unwrap_or_default();
     let rows = |bar_width| {
         align(members.iter().filter_map(|row| {
             let (step, after) = (row.step, row.expected_size());
-            let m = view.member(step.action.member()?)?;
+            let m = evidence.member(step.action.member()?)?;
             let shares =
                 [after.or(step.before), step.before].map(|size| size.unwrap_or_default().share_of(largest));
             Some([
@@ -328,7 +328,7 @@ fn option_row(state: &State, dialog: &PlanDialog, field: PlanField) -> Option<St
         (PlanField::PeerUrls, _) => ("Peer URL", text_field("such as https://10.0.0.4:2380")?),
         (PlanField::CompactFirst, _) => {
             let switch = format!("[{}] compact first    ", if dialog.keep().is_some() { 'x' } else { ' ' });
-            let old = quantity(dialog.evidence.view.old_revisions(), "old revision");
+            let old = quantity(dialog.evidence.evidence.old_revisions(), "old revision");
             ("Compact", spans![styled(switch, style), muted(old)])
         }
         (PlanField::Keep, _) => ("Keep", choice(thousands(dialog.keep()?).into(), "newest revisions")),
@@ -364,7 +364,7 @@ fn option_row(state: &State, dialog: &PlanDialog, field: PlanField) -> Option<St
 }
 
 fn leader_hint(dialog: &PlanDialog) -> &'static str {
-    let leader = dialog.evidence.view.leader;
+    let leader = dialog.evidence.evidence.leader;
     let step = dialog.plan.steps.iter().find(|step| step.action.defragmented_member() == leader);
     match step.and_then(|step| step.forecast) {
         // The steps before it can still correct a guess.
@@ -383,7 +383,7 @@ fn snapshot_hint(dialog: &PlanDialog) -> String {
     match (&evidence.snapshot_space, evidence.last_snapshot) {
         (Some(Err(_)), _) => "its directory cannot be written".into(),
         _ if !dialog.can_save_snapshot => "the disk has too little space".into(),
-        (_, Some(at)) => format!("the last one is {} old", age(time_between(at, evidence.view.at))),
+        (_, Some(at)) => format!("the last one is {} old", age(time_between(at, evidence.evidence.at))),
         (_, None) => "no snapshot is known".into(),
     }
 }

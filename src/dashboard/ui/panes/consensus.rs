@@ -21,24 +21,24 @@ use crate::model::{AlarmKind, MemberState, MemberView};
 pub const RAFT_ROWS: u16 = 4;
 
 pub fn draw_raft(state: &State, area: Rect, surface: &mut Surface) {
-    let view = state.shown.evidence();
+    let evidence = state.shown.evidence();
     let inner = surface.pane(area, bold("Raft"), "");
-    let leader = match view.leader {
+    let leader = match evidence.leader {
         Some(id) => fit_middle(name_of(state, id), inner.width.saturating_sub(10)),
-        None if view.has_responses() && view.outage().is_some() => marked(Mark::Critical, "none"),
+        None if evidence.has_responses() && evidence.outage().is_some() => marked(Mark::Critical, "none"),
         None => value(None::<&str>),
     };
     let elected_at =
-        state.shown.history().watched.elections().last().filter(|(_, id)| view.leader == Some(*id));
+        state.shown.history().watched.elections().last().filter(|(_, id)| evidence.leader == Some(*id));
     let since = elected_at.map(|(at, _)| muted(state.format_time(at, ", since %H:%M")));
-    let voters = view.voters().map(|m| vote_symbol(state, m));
-    let voters = join(voters, if view.voter_count() > 5 { "" } else { " " });
-    let quorum = view.quorum().map(|count| spans![voters, format!("  needs {count}")]);
+    let voters = evidence.voters().map(|m| vote_symbol(state, m));
+    let voters = join(voters, if evidence.voter_count() > 5 { "" } else { " " });
+    let quorum = evidence.quorum().map(|count| spans![voters, format!("  needs {count}")]);
     let lines = [
         spans![muted("leader    "), leader],
-        spans![muted("term      "), value(view.term.map(|term| term.0)), since],
+        spans![muted("term      "), value(evidence.term.map(|term| term.0)), since],
         spans![muted("quorum    "), quorum.unwrap_or_else(|| value(None::<&str>))],
-        spans![muted("revision  "), value(view.revision.map(format_revision))],
+        spans![muted("revision  "), value(evidence.revision.map(format_revision))],
     ];
     surface.lines(inner, lines);
 }
@@ -56,11 +56,11 @@ fn vote_symbol(state: &State, m: &MemberView) -> StyledLine {
 }
 
 pub fn draw_alarms(state: &State, area: Rect, surface: &mut Surface) {
-    let view = state.shown.evidence();
-    let is_current = view.responding().next().is_some();
-    let note = if view.is_from_prometheus {
+    let evidence = state.shown.evidence();
+    let is_current = evidence.responding().next().is_some();
+    let note = if evidence.is_from_prometheus {
         "estimated"
-    } else if !is_current && !view.alarms.is_empty() {
+    } else if !is_current && !evidence.alarms.is_empty() {
         "last known"
     } else {
         ""
@@ -68,16 +68,17 @@ pub fn draw_alarms(state: &State, area: Rect, surface: &mut Surface) {
     let inner = surface.pane(area, bold("Alarms"), note);
     let raised = [AlarmKind::Corrupt, AlarmKind::NoSpace];
     let raised =
-        raised.into_iter().filter(|kind| view.alarm_member_ids(*kind).next().is_some()).collect_vec();
+        raised.into_iter().filter(|kind| evidence.alarm_member_ids(*kind).next().is_some()).collect_vec();
     if raised.is_empty() {
-        let text = if is_current && view.outage().is_none() && !view.is_from_prometheus {
+        let text = if is_current && evidence.outage().is_none() && !evidence.is_from_prometheus {
             marked(Mark::Done, "none")
         } else {
-            muted(view.describe_no_alarms())
+            muted(evidence.describe_no_alarms())
         };
         let mut lines = wrap(text, inner.width);
         if lines.len() > inner.height.into() {
-            let has_all = !view.is_from_prometheus || view.members.iter().all(|m| m.state.is_responding());
+            let has_all =
+                !evidence.is_from_prometheus || evidence.members.iter().all(|m| m.state.is_responding());
             lines = vec![muted(if is_current && has_all { "none reported" } else { "unknown" })];
         }
         return surface.lines(inner, lines);
@@ -94,9 +95,9 @@ pub fn draw_alarms(state: &State, area: Rect, surface: &mut Surface) {
 
 /// Returns the alarm, its members, its key and its age.
 fn alarm(state: &State, kind: AlarmKind, columns: u16) -> [StyledLine; 4] {
-    let view = state.shown.evidence();
-    let names = render(state, &view.alarm_members(kind));
-    let members = match view.alarm_member_ids(kind).count() {
+    let evidence = state.shown.evidence();
+    let names = render(state, &evidence.alarm_members(kind));
+    let members = match evidence.alarm_member_ids(kind).count() {
         1 => fit_middle(names, columns),
         all => first_fitting([names, count(all, "member").into()], columns),
     };
@@ -105,7 +106,9 @@ fn alarm(state: &State, kind: AlarmKind, columns: u16) -> [StyledLine; 4] {
     // etcd does not store when an alarm was raised.
     let since = finding.and_then(|f| state.shown.diagnosis.starts().get(&f.key));
     let time = match since {
-        Some(since) if view.has_responses() => format!("seen for {}", age(state.shown.time_since(*since))),
+        Some(since) if evidence.has_responses() => {
+            format!("seen for {}", age(state.shown.time_since(*since)))
+        }
         _ => String::new(),
     };
     [marked(Mark::Critical, kind.as_str()), members, spans![key], muted(time)]

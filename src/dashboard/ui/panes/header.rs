@@ -146,22 +146,22 @@ fn verdict_line(state: &State, columns: u16) -> StyledLine {
 /// Returns what the verdict means for clients, or the number of healthy members.
 /// The longest text comes first.
 fn verdict_notes(state: &State) -> Vec<String> {
-    let view = state.shown.evidence();
+    let evidence = state.shown.evidence();
     if state.shown.verdict().kind == VerdictKind::ReadOnly {
         return vec!["puts fail, reads and deletes work".into(), "reads and deletes work".into()];
     }
     if state.shown.verdict().kind == VerdictKind::QuorumLost {
         return vec!["writes and linearizable reads fail".into(), "writes fail".into()];
     }
-    let listed = view.member_count();
+    let listed = evidence.member_count();
     // In an outage, the cause contains the numbers.
-    if listed == 0 || view.outage().is_some() {
+    if listed == 0 || evidence.outage().is_some() {
         return Vec::new();
     }
     if let Some(notes) = defragmentation_notes(state) {
         return notes;
     }
-    let waiting = view.members.iter().filter(|m| m.is_busy()).count();
+    let waiting = evidence.members.iter().filter(|m| m.is_busy()).count();
     if waiting > 0 && state.shown.history().is_in_maintenance() {
         return vec![
             format!("{waiting} of {listed} members busy with the operation"),
@@ -173,30 +173,33 @@ fn verdict_notes(state: &State) -> Vec<String> {
 
 /// Returns `None` if no member is being defragmented.
 fn defragmentation_notes(state: &State) -> Option<Vec<String>> {
-    let view = state.shown.evidence();
-    let stalled = view.members.iter().filter(|m| m.state == MemberState::Defragmenting);
+    let evidence = state.shown.evidence();
+    let stalled = evidence.members.iter().filter(|m| m.state == MemberState::Defragmenting);
     let stalled: Vec<_> = stalled.filter_map(|m| m.id).collect();
     if stalled.len() > 1 {
         return Some(vec![format!("{} members are being defragmented", stalled.len())]);
     }
     let running = state.shown.operations.running().filter(|operation| !operation.has_lost_call());
     let own = running.and_then(Operation::defragmented_member);
-    let name = view.name_of(own.or(stalled.first().copied())?);
-    let responding = view.members.iter().filter(|m| m.listed && m.state.is_responding()).count();
+    let name = evidence.name_of(own.or(stalled.first().copied())?);
+    let responding = evidence.members.iter().filter(|m| m.listed && m.state.is_responding()).count();
     Some(vec![
-        format!("{responding} of {} members responding, {name} is being defragmented", view.member_count()),
+        format!(
+            "{responding} of {} members responding, {name} is being defragmented",
+            evidence.member_count()
+        ),
         format!("{name} is being defragmented"),
     ])
 }
 
 /// Counts the healthy members. If all are healthy, it counts those with a finding.
 fn health_notes(state: &State) -> Vec<String> {
-    let view = state.shown.evidence();
-    let listed = view.member_count();
-    let healthy = view.healthy_count();
-    let tolerated = view.tolerated_failures().map(|n| format!(", {}", tolerated_failures_text(n)));
+    let evidence = state.shown.evidence();
+    let listed = evidence.member_count();
+    let healthy = evidence.healthy_count();
+    let tolerated = evidence.tolerated_failures().map(|n| format!(", {}", tolerated_failures_text(n)));
     let tolerated = tolerated.unwrap_or_default();
-    let states = view.members.iter().filter(|m| m.listed).map(|m| shown_state(state, m));
+    let states = evidence.members.iter().filter(|m| m.listed).map(|m| shown_state(state, m));
     let marked =
         states.filter(|(mark, _)| *mark >= Mark::Warning).sorted_by(|a, b| b.0.cmp(&a.0)).collect_vec();
     let count = |problem: &str| marked.iter().filter(|(_, label)| *label == problem).count();
@@ -209,10 +212,10 @@ fn health_notes(state: &State) -> Vec<String> {
         let all = format!("{} of {listed} members have a problem", marked.len());
         return vec![format!("{first}{others}{tolerated}"), format!("{first}{others}"), all];
     }
-    let (healthy, listed, noun) = view.count_health();
-    let word = if view.out_of_reach_names().is_empty() {
+    let (healthy, listed, noun) = evidence.count_health();
+    let word = if evidence.out_of_reach_names().is_empty() {
         "healthy"
-    } else if view.not_asked().next().is_some() {
+    } else if evidence.not_asked().next().is_some() {
         "asked"
     } else {
         "reachable"
@@ -246,16 +249,16 @@ fn cluster_lines(state: &State, columns: u16) -> Vec<StyledLine> {
 }
 
 fn cluster_values(state: &State) -> [StyledLine; 4] {
-    let view = state.shown.evidence();
-    let term = view.term.map(|term| format!(", term {}", term.0));
+    let evidence = state.shown.evidence();
+    let term = evidence.term.map(|term| format!(", term {}", term.0));
     let full = state.shown.time_to_quota.map(|left| format!(", full in ~{}", age(left)));
-    let db = view.fullest_db().map(|(size, quota)| {
+    let db = evidence.fullest_db().map(|(size, quota)| {
         spans![format!("db {size} of {quota} ("), quota_share(Some(size.share_of(quota))), ")", full]
     });
     [
         // The age comes first, because all values are as old as the last poll.
         spans![poll_age(state)],
-        spans![view.leader.map(|id| spans!["leader ", name_of(state, id), term])],
+        spans![evidence.leader.map(|id| spans!["leader ", name_of(state, id), term])],
         spans![state.shown.history().write_rate().map(|rate| format!("{} writes/s", per_second(rate)))],
         spans![db],
     ]

@@ -20,12 +20,12 @@ const COMMANDS: [(&str, &str); 3] = [
 
 /// Returns whether the Overview is open, and no source has a value for it.
 pub fn is_shown(state: &State) -> bool {
-    let view = state.shown.evidence();
+    let evidence = state.shown.evidence();
     let has_other_source =
-        view.local_etcd.is_some() || view.is_from_prometheus || state.shown.history().past.is_some();
+        evidence.local_etcd.is_some() || evidence.is_from_prometheus || state.shown.history().past.is_some();
     state.screen == Screen::Overview
-        && view.is_unidentified()
-        && view.members.iter().all(|m| m.status.is_none())
+        && evidence.is_unidentified()
+        && evidence.members.iter().all(|m| m.status.is_none())
         && !has_other_source
 }
 

@@ -40,7 +40,7 @@ type PrefixRow<'a> = &'a (KeyGroup, WriteCounts);
 type CallRow<'a> = (&'a str, Vec<&'a Reading>);
 
 pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
-    let view = state.shown.evidence();
+    let evidence = state.shown.evidence();
     let is_wide = area.width >= WIDE && state.lists.enlarged.is_none();
     let [left, right] = if is_wide { beside(state, area, [Fill(1); 2]) } else { [area; 2] };
     let clients = clients(state, text_columns(left));
@@ -50,7 +50,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     let prefixes = prefixes.sorted_by_key(|(_, counts)| Reverse(counts.writes())).collect_vec();
     let writes = writes(state, report, &prefixes);
 
-    let methods = calls_by_method(state.shown.diagnosis.signals(), view, state.shown.history());
+    let methods = calls_by_method(state.shown.diagnosis.signals(), evidence, state.shown.history());
     let bytes = [("bytes read", names::CLIENT_READS), ("bytes written", names::CLIENT_WRITES)];
     let bytes = bytes.map(|(row, name)| {
         (row, state.shown.diagnosis.signals().iter().filter(|r| r.signal.name == name).collect())
@@ -64,8 +64,8 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
         errors.map(|(name, (code, of))| styled(format!("{name} failed: {} {code}", percent(of)), WARNING)),
     );
 
-    let logs = view.members.iter().filter_map(|m| view.newest_log_of(m)).collect_vec();
-    let requests = SlowRequests::sum_recent(logs.iter().flat_map(|log| &log.slow_requests), view.at);
+    let logs = evidence.members.iter().filter_map(|m| evidence.newest_log_of(m)).collect_vec();
+    let requests = SlowRequests::sum_recent(logs.iter().flat_map(|log| &log.slow_requests), evidence.at);
     let mut slow = slow_requests(&requests);
     slow.if_empty =
         if logs.is_empty() { "unknown without the log of a member" } else { "none logged" }.into();

@@ -12,9 +12,9 @@ use crate::recording::RecordingEntry;
 use crate::testing::healthy;
 
 /// The journal has a rolling defragmentation that has finished only its first member.
-fn interrupted(view: &ClusterEvidence) -> State {
-    let mut s = state(&vec![view.clone(); 15]);
-    let steps = view.members.iter().enumerate().map(|(index, m)| PastStep {
+fn interrupted(evidence: &ClusterEvidence) -> State {
+    let mut s = state(&vec![evidence.clone(); 15]);
+    let steps = evidence.members.iter().enumerate().map(|(index, m)| PastStep {
         action: m.id.map(|member| StepAction::Defragment { member }),
         is_started: index == 0,
         end: (index == 0).then_some(StepOutcome::Done),

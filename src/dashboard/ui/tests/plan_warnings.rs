@@ -41,8 +41,8 @@ fn dialog_of_each_plan_has_each_warning_and_each_loss() {
     let mut count = 0;
     for file in recorded_states() {
         for input in plan_inputs(&file) {
-            let mut s = state(&[(*input.view).clone()]);
-            for request in all_requests(&input.view) {
+            let mut s = state(&[(*input.evidence).clone()]);
+            for request in all_requests(&input.evidence) {
                 let Ok(dialog) = PlanDialog::open(request, input.clone(), None) else { continue };
                 // The checks appear when the form is filled in.
                 if dialog.empty_field().is_some() {
@@ -78,8 +78,8 @@ fn risk_for_the_quorum_is_no_detail_that_a_small_dialog_leaves_out() {
 #[test]
 fn removal_of_a_member_with_different_data_matches_stored_screens() {
     let input = plan_inputs(format!("{STATES}/3.6/corrupt.etcdtop").as_ref()).remove(0);
-    let mut s = state(&[(*input.view).clone()]);
-    let request = replace_request(&input.view.members[1]);
+    let mut s = state(&[(*input.evidence).clone()]);
+    let request = replace_request(&input.evidence.members[1]);
     let dialog = PlanDialog::open(request, input, None).unwrap();
     insta::assert_snapshot!("replacement_with_copies_80x24", show(&mut s, dialog));
     insta::assert_snapshot!("replacement_with_copies_120x40", text(&mut s, 120, 40));

@@ -40,14 +40,14 @@ fn count_moves(log: &SimLog) -> usize {
     log.journal.iter().filter(|line| line.starts_with("ended") && line.contains("MoveLeader")).count()
 }
 
-fn with_hidden_followers(mut view: ClusterEvidence) -> ClusterEvidence {
-    for m in &mut view.members[1..] {
+fn with_hidden_followers(mut evidence: ClusterEvidence) -> ClusterEvidence {
+    for m in &mut evidence.members[1..] {
         m.state = MemberState::OutOfReach;
         m.has_peers = Some(true);
         m.status = None;
         m.lag = None;
     }
-    view
+    evidence
 }
 
 #[test]

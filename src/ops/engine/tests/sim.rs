@@ -111,7 +111,7 @@ impl SimCluster {
         self.moment += 1;
         let Some(fault) = self.faults.remove(&self.moment) else { return };
         let n = self.view.members.len();
-        let is_leader = |view: &ClusterEvidence, i: usize| view.leader == view.members[i].id;
+        let is_leader = |evidence: &ClusterEvidence, i: usize| evidence.leader == evidence.members[i].id;
         match fault {
             SimFault::Crash(i) | SimFault::Hang(i) => {
                 let state = if matches!(fault, SimFault::Crash(_)) {

@@ -22,12 +22,13 @@ pub fn describe_defect(release: Release) -> String {
 impl PlanBuilder<'_> {
     /// Warns unless the disk of each affected member is known to have enough space.
     pub(super) fn crash_check(&mut self, targets: &[&MemberView]) {
-        let view = &self.input.view;
+        let evidence = &self.input.evidence;
         let Some(release) = targets.iter().find_map(|m| crashing_release(m)) else { return };
         let defect = describe_defect(release);
         let affected = targets.iter().copied().filter(|m| crashing_release(m).is_some());
-        let at_risk =
-            affected.filter(|m| view.data_disk(m).is_none() || view.disk_shortage(m).is_some()).collect_vec();
+        let at_risk = affected
+            .filter(|m| evidence.data_disk(m).is_none() || evidence.disk_shortage(m).is_some())
+            .collect_vec();
         if at_risk.is_empty() {
             return self.pass(format!("{defect}, but there is enough disk space"));
         }

@@ -56,7 +56,7 @@ impl LateMoveObstacle {
 
 impl PlanBuilder<'_> {
     pub(in crate::ops) fn add_leader_rule(&mut self) {
-        if let Some(rule) = describe_leader_rule(&self.plan, &self.input.view) {
+        if let Some(rule) = describe_leader_rule(&self.plan, &self.input.evidence) {
             self.add_consequence(rule);
         }
     }
@@ -202,13 +202,16 @@ mod tests {
     #[test]
     fn late_move_goes_to_another_voter_if_the_best_one_has_failed() {
         let plan = defrag_plan(&healthy(5), &PlanRequest::Defragment(DefragOptions::default()));
-        let view = with_state(healthy(5), 0, MemberState::Defragmenting, "");
-        let ids = [0, 1, 2, 3, 4].map(|i| view.members[i].id.unwrap());
-        let choose = |view: &ClusterEvidence| choose_late_target(&plan, view, ids[0], &ids[2..]);
-        assert_eq!(choose(&view), Ok(ids[1]));
-        let view = with_state(view.clone(), 1, MemberState::Refused, "");
-        assert!(ids[2..].contains(&choose(&view).unwrap()));
-        assert_eq!(choose(&with_state(view, 2, MemberState::Hung, "")), Err(LateMoveObstacle::TooFewVoters));
+        let evidence = with_state(healthy(5), 0, MemberState::Defragmenting, "");
+        let ids = [0, 1, 2, 3, 4].map(|i| evidence.members[i].id.unwrap());
+        let choose = |evidence: &ClusterEvidence| choose_late_target(&plan, evidence, ids[0], &ids[2..]);
+        assert_eq!(choose(&evidence), Ok(ids[1]));
+        let evidence = with_state(evidence.clone(), 1, MemberState::Refused, "");
+        assert!(ids[2..].contains(&choose(&evidence).unwrap()));
+        assert_eq!(
+            choose(&with_state(evidence, 2, MemberState::Hung, "")),
+            Err(LateMoveObstacle::TooFewVoters)
+        );
     }
 
     #[test]

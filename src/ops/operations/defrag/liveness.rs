@@ -24,13 +24,16 @@ impl Plan {
 
 impl PlanBuilder<'_> {
     pub(super) fn liveness_check(&mut self) {
-        let view = &self.input.view;
-        let Some(problem) = self.plan.find_fatal_stall(view) else { return };
+        let evidence = &self.input.evidence;
+        let Some(problem) = self.plan.find_fatal_stall(evidence) else { return };
         if self.plan.options.ignores_liveness_probe {
             return self.warn(problem);
         }
         if self.compacts()
-            && !self.plan.stalls(view).any(|(m, stall)| view.is_stall_fatal_after_compaction(m, stall))
+            && !self
+                .plan
+                .stalls(evidence)
+                .any(|(m, stall)| evidence.is_stall_fatal_after_compaction(m, stall))
         {
             let line = sentence!("unless the compaction frees enough, {}", problem);
             return self.warn(line.with_detail(". ", "etcdtop checks that again before each member"));

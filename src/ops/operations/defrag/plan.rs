@@ -56,10 +56,10 @@ enum Selection {
 impl<'a> PlanBuilder<'a> {
     /// Returns the voters to defragment, in order: the smallest file first, the leader last.
     pub fn targets(&mut self, options: &DefragOptions) -> Vec<&'a MemberView> {
-        let view = &self.input.view;
+        let evidence = &self.input.evidence;
         let mut targets = Vec::new();
         let mut down = Vec::new();
-        for m in view.members.iter().filter(|m| m.listed) {
+        for m in evidence.members.iter().filter(|m| m.listed) {
             let Some(id) = m.id else { continue };
             if !options.members.is_empty() && !options.members.contains(&id) {
                 continue;
@@ -71,7 +71,7 @@ impl<'a> PlanBuilder<'a> {
             }
         }
         if targets.is_empty() && !down.is_empty() {
-            self.block(Sentence::join(down, "; "), wait_or_diagnose(view));
+            self.block(Sentence::join(down, "; "), wait_or_diagnose(evidence));
             return targets;
         }
         // The user has named these members, so the result is incomplete without them.
@@ -80,7 +80,7 @@ impl<'a> PlanBuilder<'a> {
             self.plan.missing.push(sentence!("{}. Run it again when every member responds", reasons));
         }
         self.plan.skipped.extend(down);
-        targets.sort_by_key(|m| (m.id == view.leader, m.db_size().unwrap_or_default(), m.full_label()));
+        targets.sort_by_key(|m| (m.id == evidence.leader, m.db_size().unwrap_or_default(), m.full_label()));
         targets
     }
 
@@ -122,15 +122,15 @@ impl<'a> PlanBuilder<'a> {
             if let Some(m) = targets.first() {
                 self.plan.confirm_name = member_confirmation_name(id, m);
             }
-            sentence!("Defragmentation of {}", self.input.view.named(id))
+            sentence!("Defragmentation of {}", self.input.evidence.named(id))
         } else {
             sentence!("Rolling defragmentation{}", self.of_cluster())
         };
         self.defragment_steps(&targets);
         if options.disarm {
             self.disarm_after_defragmentation();
-        } else if self.input.view.has_no_space() {
-            let command = self.input.view.connection.etcdtop("alarms disarm");
+        } else if self.input.evidence.has_no_space() {
+            let command = self.input.evidence.connection.etcdtop("alarms disarm");
             self.plan
                 .skipped
                 .push(sentence!("disarming NOSPACE: puts fail until you run: {}", Part::Command(command)));
@@ -148,8 +148,8 @@ impl<'a> PlanBuilder<'a> {
 
     /// If the plan has a rule and steps, the engine checks the size in use again at its end.
     fn quota_use_checks(&mut self, options: &DefragOptions) {
-        let view = &self.input.view;
-        let unknown = view.responding().filter(|m| m.quota() == Quota::Unknown).collect_vec();
+        let evidence = &self.input.evidence;
+        let unknown = evidence.responding().filter(|m| m.quota() == Quota::Unknown).collect_vec();
         if !unknown.is_empty()
             && options.quota.is_none()
             && options.rule.as_ref().is_some_and(DefragRule::needs_quota)
@@ -163,10 +163,10 @@ impl<'a> PlanBuilder<'a> {
         if self.compacts() {
             return;
         }
-        let Some(line) = find_full_quota(view, options) else { return };
+        let Some(line) = find_full_quota(evidence, options) else { return };
         if options.rule.is_some() && self.plan.steps.is_empty() {
             self.plan.missing.push(line);
-        } else if !view.has_no_space() {
+        } else if !evidence.has_no_space() {
             // Under NOSPACE the result names the alarm and its next step.
             self.warn(line);
         }
@@ -174,9 +174,9 @@ impl<'a> PlanBuilder<'a> {
 
     /// Compacts all but the newest `keep` revisions.
     pub fn compact_first(&mut self, keep: u64) {
-        let view = &self.input.view;
-        let revision = view.revision.map_or(0, |r| r.0).saturating_sub_unsigned(keep);
-        let compacted = view.compact_revision.map_or(0, |r| r.0).max(0);
+        let evidence = &self.input.evidence;
+        let revision = evidence.revision.map_or(0, |r| r.0).saturating_sub_unsigned(keep);
+        let compacted = evidence.compact_revision.map_or(0, |r| r.0).max(0);
         if revision <= compacted {
             let reason = match keep {
                 0 => "there are no old revisions".into(),
@@ -188,10 +188,12 @@ impl<'a> PlanBuilder<'a> {
         // etcd updates the size in use only with later commits. Under NOSPACE no put causes one, but each
         // compaction causes two. A busy member can need more than two, so the plan has up to three
         // compactions.
-        let is_disk_short =
-            view.members.iter().any(|m| view.disk_shortage(m).is_some() || self.can_snapshot_fill_disk(m));
+        let is_disk_short = evidence
+            .members
+            .iter()
+            .any(|m| evidence.disk_shortage(m).is_some() || self.can_snapshot_fill_disk(m));
         let may_outlast_probe =
-            view.voters().any(|m| view.find_fatal_stall(m, self.forecast_for(m)).is_some());
+            evidence.voters().any(|m| evidence.find_fatal_stall(m, self.forecast_for(m)).is_some());
         let first = (revision - 2).max(compacted + 1);
         if (is_disk_short || may_outlast_probe) && first < revision {
             for earlier in first..revision {
@@ -209,29 +211,29 @@ impl<'a> PlanBuilder<'a> {
     /// Checks that the voters are healthy and have caught up, that there is one leader, and that CORRUPT is
     /// not raised. An unhealthy voter blocks only a defragmentation that could cost the quorum.
     pub fn health_checks(&mut self, targets: &[&MemberView]) {
-        let view = &self.input.view;
-        if view.lacks_only_hidden_voters() {
+        let evidence = &self.input.evidence;
+        if evidence.lacks_only_hidden_voters() {
             return self.hidden_voter_checks(targets);
         }
         self.voter_health_check();
-        let leader = view.leader.map_or_default(|id| Sentence::from(view.named(id)));
-        let term = view.term.map_or_default(|term| format!(", term {}", term.0));
-        self.require(has_leader(view, self.plan.cluster), sentence!("one leader, {}{term}", leader));
+        let leader = evidence.leader.map_or_default(|id| Sentence::from(evidence.named(id)));
+        let term = evidence.term.map_or_default(|term| format!(", term {}", term.0));
+        self.require(has_leader(evidence, self.plan.cluster), sentence!("one leader, {}{term}", leader));
         self.voter_lag_check();
-        self.require(no_corrupt(view), "no CORRUPT alarm");
+        self.require(no_corrupt(evidence), "no CORRUPT alarm");
     }
 
     /// Returns whether the health of the voters allows each defragmentation of the plan now.
     fn can_defragment_all(&self) -> bool {
-        let input = StepInput::new(Arc::clone(&self.input.view), Vec::new());
+        let input = StepInput::new(Arc::clone(&self.input.evidence), Vec::new());
         let mut members = self.plan.steps.iter().filter_map(|step| step.action.defragmented_member());
         members.all(|id| can_defragment(&input, id) == Condition::Met)
     }
 
     fn voter_health_check(&mut self) {
-        let view = &self.input.view;
-        let unhealthy = view.voters().filter(|m| !m.state.is_healthy()).collect_vec();
-        let voters = view.voter_count();
+        let evidence = &self.input.evidence;
+        let unhealthy = evidence.voters().filter(|m| !m.state.is_healthy()).collect_vec();
+        let voters = evidence.voter_count();
         let count = format!("{} of {voters} voters healthy", voters - unhealthy.len());
         if unhealthy.is_empty() {
             return self.pass(count);
@@ -242,21 +244,21 @@ impl<'a> PlanBuilder<'a> {
         if to_repair.is_empty() {
             let reason = sentence!(
                 "{count}, and the health of {} is unknown: not reachable from this host",
-                Part::members(view.out_of_reach())
+                Part::members(evidence.out_of_reach())
             );
             let next = Change::new("add a tunnel or another URL for each to --endpoints").measured();
             return self.block_or_warn(!is_safe, reason, next);
         }
         let states = Sentence::join(unhealthy.iter().map(|m| m.describe_state()), ", ");
         let reason = sentence!("{} ({count})", states);
-        if view.outage().is_some() {
+        if evidence.outage().is_some() {
             let restore = "restore the quorum first, and do not remove a member while the quorum is lost";
-            self.block_or_warn(!is_safe, reason, diagnose(view).then(Change::new(restore).measured()));
+            self.block_or_warn(!is_safe, reason, diagnose(evidence).then(Change::new(restore).measured()));
         } else if !is_safe {
             let repair = Change::new(sentence!("repair {}", Part::members(to_repair))).measured();
             let reason = reason.with(", so the quorum could be lost during a defragmentation");
-            self.block(reason, diagnose(view).then(repair));
-        } else if view.tolerated_failures() == Some(0) {
+            self.block(reason, diagnose(evidence).then(repair));
+        } else if evidence.tolerated_failures() == Some(0) {
             self.warn(reason.with("; if another member fails now, the quorum is lost"));
         } else {
             self.warn(
@@ -266,13 +268,13 @@ impl<'a> PlanBuilder<'a> {
     }
 
     fn voter_lag_check(&mut self) {
-        let view = &self.input.view;
-        let healthy = view.voters().filter(|m| m.state.is_healthy()).collect_vec();
-        let unknown = healthy.iter().copied().filter(|m| lag(view, m).is_none()).collect_vec();
+        let evidence = &self.input.evidence;
+        let healthy = evidence.voters().filter(|m| m.state.is_healthy()).collect_vec();
+        let unknown = healthy.iter().copied().filter(|m| lag(evidence, m).is_none()).collect_vec();
         if !unknown.is_empty() {
             return self.warn(sentence!("the lag of {} is unknown", Part::members(unknown)));
         }
-        let Some(highest) = healthy.iter().filter_map(|m| lag(view, m)).max() else {
+        let Some(highest) = healthy.iter().filter_map(|m| lag(evidence, m)).max() else {
             return self.warn("no voter is healthy, so the lag is unknown");
         };
         if highest <= MAX_LAG {
@@ -289,8 +291,8 @@ impl<'a> PlanBuilder<'a> {
     /// Checks a cluster whose voters are all healthy or hidden.
     /// The engine waits for a sign of life from the hidden ones.
     fn hidden_voter_checks(&mut self, targets: &[&MemberView]) {
-        let hidden = self.input.view.voters().filter(|m| m.is_hidden()).filter_map(|m| m.id).collect();
-        let view = StepInput::new(Arc::clone(&self.input.view), hidden);
+        let hidden = self.input.evidence.voters().filter(|m| m.is_hidden()).filter_map(|m| m.id).collect();
+        let view = StepInput::new(Arc::clone(&self.input.evidence), hidden);
         self.warn(advise_on_hidden(&view));
         let conditions = targets.iter().filter_map(|m| m.id).map(|id| can_defragment(&view, id));
         self.require(all(conditions), "no voter is known to be down");
@@ -354,7 +356,7 @@ impl<'a> PlanBuilder<'a> {
         if size.0 > 0 && reclaimable.0 < size.0 / 50 && !self.compacts() {
             let mut line =
                 format!("the defragmentation reclaims almost nothing: about {reclaimable} of {size}");
-            if self.input.view.old_revisions() > self.input.view.revisions_to_keep() {
+            if self.input.evidence.old_revisions() > self.input.evidence.revisions_to_keep() {
                 line += ". To free its old revisions, compact first";
             }
             self.warn(line);
@@ -370,7 +372,7 @@ impl<'a> PlanBuilder<'a> {
         if targets.is_empty() {
             return;
         }
-        let has_leader = targets.iter().any(|m| m.id == self.input.view.leader);
+        let has_leader = targets.iter().any(|m| m.id == self.input.evidence.leader);
         let voters = self.voters().len();
         if voters < 3 {
             let voters = quantity(voters as u64, "voter");
@@ -409,7 +411,7 @@ impl<'a> PlanBuilder<'a> {
     fn forecast_for(&self, m: &MemberView) -> StallForecast {
         let history = &self.input.defragmentations;
         // After a restart of etcd, only the journal may know the last defragmentation.
-        let past = [history.list(&self.input.view), history.journal.clone()].concat();
+        let past = [history.list(&self.input.evidence), history.journal.clone()].concat();
         let forecast = StallForecast::new(m, &past, find_slow_sync(self.input, m));
         self.input.defrag_delay.map_or(forecast, |delay| forecast.with_delay(delay))
     }
@@ -419,7 +421,7 @@ impl<'a> PlanBuilder<'a> {
             let Some(id) = m.id else { continue };
             let forecast = self.forecast_for(m);
             let title = sentence!("defragment {}", *m);
-            let etcdctl = etcdctl_for_member(&self.input.view, id, "defrag");
+            let etcdctl = etcdctl_for_member(&self.input.evidence, id, "defrag");
             self.plan.steps.push(Step {
                 forecast: Some(forecast),
                 before: m.db_size(),
@@ -432,13 +434,13 @@ impl<'a> PlanBuilder<'a> {
     }
 
     fn kubernetes_check(&mut self) {
-        let view = &self.input.view;
+        let evidence = &self.input.evidence;
         let is_of_kubernetes =
-            self.input.probes.has_kubernetes_keys || view.installation().kind.is_control_plane();
+            self.input.probes.has_kubernetes_keys || evidence.installation().kind.is_control_plane();
         let longest = self.plan.steps.iter().filter_map(|step| Some(step.forecast?.longest())).max();
         let has_long_stall = longest.is_some_and(|stall| stall >= KUBERNETES_STALL);
         // Under NOSPACE no controller can renew its lease anyway.
-        if is_of_kubernetes && has_long_stall && !view.has_no_space() {
+        if is_of_kubernetes && has_long_stall && !evidence.has_no_space() {
             self.warn(sentence!("a stall of 10 s can make Kubernetes controllers restart").with_detail(
                 ": ",
                 "they lose their lease, but running pods are not affected. Choose a quiet time",
@@ -456,7 +458,7 @@ impl<'a> PlanBuilder<'a> {
             } else {
                 sentence!("the operation stops at {}", *m)
             };
-            match self.input.view.disk_shortage(m) {
+            match self.input.evidence.disk_shortage(m) {
                 Some(shortage) if self.compacts() => {
                     self.warn(sentence!("{}: {} unless the compaction frees enough", shortage, effect));
                 }
@@ -487,11 +489,11 @@ impl<'a> PlanBuilder<'a> {
             return true;
         }
         self.plan.after_failure == OnStepFailure::Continue
-            && targets.iter().any(|m| self.input.view.disk_shortage(m).is_none())
+            && targets.iter().any(|m| self.input.evidence.disk_shortage(m).is_none())
     }
 
     fn describe_disk(&mut self, m: &MemberView) {
-        let Some(host) = self.input.view.of(m).host.as_deref() else { return };
+        let Some(host) = self.input.evidence.of(m).host.as_deref() else { return };
         let host = host.as_ref().map_err(ToString::to_string);
         match host.and_then(|host| host.disk.as_ref().map_err(ToString::to_string)) {
             Ok(disk) => self.pass(sentence!("the disk of {} has {} free", m, disk.free.to_string())),
@@ -502,7 +504,7 @@ impl<'a> PlanBuilder<'a> {
     }
 
     pub(super) fn can_snapshot_fill_disk(&self, m: &MemberView) -> bool {
-        self.plan.has_step(StepKind::Snapshot) && self.input.view.can_snapshot_fill_disk(m)
+        self.plan.has_step(StepKind::Snapshot) && self.input.evidence.can_snapshot_fill_disk(m)
     }
 }
 

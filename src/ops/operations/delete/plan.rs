@@ -41,7 +41,7 @@ impl PlanBuilder<'_> {
         self.add_consequence(format!("Keys written after revision {} stay.", format_revision(size.revision)));
         self.add_consequence(sentence!(
             "This frees no space yet. Afterwards run: {}",
-            Part::Command(reclaim_commands(&self.input.view, None))
+            Part::Command(reclaim_commands(&self.input.evidence, None))
         ));
         if target.is_prefix {
             self.add_consequence(format!(
@@ -62,8 +62,11 @@ impl PlanBuilder<'_> {
             self.warn("no snapshot is saved first, and an older one may lack these keys");
         }
         let action = StepAction::Delete { target: target.clone(), size };
-        self.require(check_before(self.plan.cluster, &self.input.view), "one leader, and no CORRUPT alarm");
-        self.step(action, format!("delete {target}"), target.etcdctl(&self.input.view.connection));
+        self.require(
+            check_before(self.plan.cluster, &self.input.evidence),
+            "one leader, and no CORRUPT alarm",
+        );
+        self.step(action, format!("delete {target}"), target.etcdctl(&self.input.evidence.connection));
         Ok(())
     }
 

@@ -53,51 +53,51 @@ struct MemberPlanner<'a, 'b> {
 
 impl PlanBuilder<'_> {
     pub fn change_members(&mut self, request: &MemberRequest) -> Result<(), PlanError> {
-        let view = &self.input.view;
-        if let Some(reason) = finished_reason(request, view) {
+        let evidence = &self.input.evidence;
+        if let Some(reason) = finished_reason(request, evidence) {
             return Err(PlanError::NothingToDo(reason));
         }
         if let MemberRequest::Replace { member, name, .. } = request
-            && let Some(manual) = view.installation().manual(Procedure::Replace)
+            && let Some(manual) = evidence.installation().manual(Procedure::Replace)
         {
             self.refuse_replacement(*member, name, manual);
             return Ok(());
         }
-        let mut planner = MemberPlanner { builder: self, expected: ClusterEvidence::clone(view) };
+        let mut planner = MemberPlanner { builder: self, expected: ClusterEvidence::clone(evidence) };
         let effect = planner.plan_steps(request)?;
         self.warn_of_distribution(request);
-        self.plan.title = title(view, request);
-        let quorum = sentence!("Now {}.", describe_quorum(view));
+        self.plan.title = title(evidence, request);
+        let quorum = sentence!("Now {}.", describe_quorum(evidence));
         self.plan.consequences.splice(..0, [effect, quorum]);
         Ok(())
     }
 
     /// Blocks the plan with the manual of the distribution, and adds the facts that the user needs there.
     fn refuse_replacement(&mut self, member: MemberId, name: &str, manual: &Manual) {
-        let view = &self.input.view;
-        self.plan.title = sentence!("Replacement of member {}", view.named_as(name));
-        let reason = format!("etcdtop does not replace a member of {}", view.installation().row().name);
+        let evidence = &self.input.evidence;
+        self.plan.title = sentence!("Replacement of member {}", evidence.named_as(name));
+        let reason = format!("etcdtop does not replace a member of {}", evidence.installation().row().name);
         self.block(reason, manual.into());
         // Without a quorum, another procedure is needed.
-        if view.outage().is_some() {
-            let condition = check_before(self.plan.cluster, view, &MemberChange::RemoveMember { member });
+        if evidence.outage().is_some() {
+            let condition = check_before(self.plan.cluster, evidence, &MemberChange::RemoveMember { member });
             self.require(condition, "the cluster has a leader");
         }
         // A member that responds could be named as the best copy for its own replacement.
-        if view.responding().all(|m| m.id != Some(member))
-            && let Some(newest) = view.describe_newest_member()
+        if evidence.responding().all(|m| m.id != Some(member))
+            && let Some(newest) = evidence.describe_newest_member()
         {
             self.add_data_consequence(sentence!("The best copy: {}.", newest));
         }
-        if let Some(m) = listed(view, member) {
+        if let Some(m) = listed(evidence, member) {
             self.check_old_member(m);
         }
     }
 
     /// A distribution does not know of the change, and can undo it.
     fn warn_of_distribution(&mut self, request: &MemberRequest) {
-        let view = &self.input.view;
-        let Some(manual) = view.installation().manual(Procedure::Replace) else { return };
+        let evidence = &self.input.evidence;
+        let Some(manual) = evidence.installation().manual(Procedure::Replace) else { return };
         let risk = match request {
             MemberRequest::Add { .. } | MemberRequest::AddVoter { .. } => {
                 format!(
@@ -106,14 +106,14 @@ impl PlanBuilder<'_> {
                 )
             }
             MemberRequest::Remove { member, .. } => {
-                let Some(m) = listed(view, *member).filter(|m| m.is_voter()) else { return };
-                let installation = view.installation_of(m);
+                let Some(m) = listed(evidence, *member).filter(|m| m.is_voter()) else { return };
+                let installation = evidence.installation_of(m);
                 let Some(advice) = installation.row().remove_member else { return };
                 format!("to remove it for good, {}", installation.fill(advice, &[]))
             }
             _ => format!("do this only if its manual says so. First read {}", manual.url),
         };
-        self.warn(format!("{} manages the members: {risk}", view.installation().row().name));
+        self.warn(format!("{} manages the members: {risk}", evidence.installation().row().name));
     }
 }
 
@@ -215,23 +215,23 @@ fn is_added_earlier(m: &MemberView, name: &str, role: JoinAs) -> bool {
 /// A method that returns a sentence describes the effect of its steps.
 impl MemberPlanner<'_, '_> {
     fn plan_steps(&mut self, request: &MemberRequest) -> Result<Sentence, PlanError> {
-        let view = &self.builder.input.view;
+        let evidence = &self.builder.input.evidence;
         match request {
             MemberRequest::Add { new, stays_learner: true } => Ok(self.add(new, JoinAs::Learner)),
             MemberRequest::Add { new, stays_learner: false } => Ok(self.add(new, JoinAs::LearnerThenVoter)),
             MemberRequest::AddVoter { new } => Ok(self.add(new, JoinAs::Voter)),
             MemberRequest::Promote { member } => {
-                let m = find_member(view, *member)?;
+                let m = find_member(evidence, *member)?;
                 self.promote(&m.full_label(), &NewMember::from_view(m).peer_urls);
-                let state = LearnerState::new(view, m);
+                let state = LearnerState::new(evidence, m);
                 Ok(sentence!("The learner becomes a voter when it has caught up ({}).", state.describe()))
             }
             MemberRequest::Update { member, peer_urls } => {
-                let m = find_member(view, *member)?;
+                let m = find_member(evidence, *member)?;
                 Ok(self.update(*member, m, peer_urls))
             }
             MemberRequest::Remove { member, .. } => {
-                let m = find_member(view, *member)?;
+                let m = find_member(evidence, *member)?;
                 self.remove(*member, m);
                 if has_started(m) {
                     Ok("The member leaves the cluster, and its process stops.".into())
@@ -245,14 +245,14 @@ impl MemberPlanner<'_, '_> {
 
     /// Adds a step with its check. `arguments` follow `etcdctl member`.
     fn step(&mut self, change: MemberChange, name: &str, arguments: &str) {
-        let title = sentence!("{} {}", change.label(), self.builder.input.view.named_as(name));
+        let title = sentence!("{} {}", change.label(), self.builder.input.evidence.named_as(name));
         // After a blocked step the expected cluster means nothing.
         if self.builder.plan.blocking_checks().next().is_none() {
             let condition = check_before(self.builder.plan.cluster, &self.expected, &change);
             self.builder.require(condition, sentence!("{} keeps the quorum", &title));
         }
         simulate(&mut self.expected, &change);
-        let etcdctl = self.builder.input.view.connection.etcdctl(&format!("member {arguments}"));
+        let etcdctl = self.builder.input.evidence.connection.etcdctl(&format!("member {arguments}"));
         self.builder.plan.steps.push(Step {
             note: Some(format!("then {}", describe_quorum(&self.expected))),
             ..Step::new(StepAction::Member { change }, title, etcdctl)
@@ -261,16 +261,17 @@ impl MemberPlanner<'_, '_> {
 
     /// Without this step the cluster would have no leader until the election timeout.
     fn move_leader_away(&mut self, from: MemberId) {
-        let view = &self.builder.input.view;
-        if view.leader != Some(from) {
+        let evidence = &self.builder.input.evidence;
+        if evidence.leader != Some(from) {
             return;
         }
-        let others = view.voters().filter(|m| m.id != Some(from) && check_member(view, m) == Condition::Met);
+        let others =
+            evidence.voters().filter(|m| m.id != Some(from) && check_member(evidence, m) == Condition::Met);
         // The best voter has the data of the majority. Then distance counts, and then latency.
         let best =
-            others.min_by_key(|m| (self.builder.has_different_data(m), is_far(view, m, from), m.latency));
+            others.min_by_key(|m| (self.builder.has_different_data(m), is_far(evidence, m, from), m.latency));
         if let Some(to) = best.and_then(|m| m.id) {
-            self.builder.plan.steps.push(Step::move_leader(view, from, to));
+            self.builder.plan.steps.push(Step::move_leader(evidence, from, to));
             self.expected.leader = Some(to);
         }
     }
@@ -328,8 +329,8 @@ impl MemberPlanner<'_, '_> {
     }
 
     fn ensure_removed(&mut self, member: MemberId, new: &NewMember) -> Result<&'static str, PlanError> {
-        let view = &self.builder.input.view;
-        if let Some(old) = listed(view, member) {
+        let evidence = &self.builder.input.evidence;
+        if let Some(old) = listed(evidence, member) {
             // The learner may be the new member of a replacement that another host has started.
             if old.learner {
                 let reason = sentence!("{} is a learner: promote it, or remove it", old);
@@ -338,7 +339,7 @@ impl MemberPlanner<'_, '_> {
             self.remove(member, old);
             return Ok("Removes the old member.");
         }
-        if let Some(owner) = member_at(view, &new.peer_urls)
+        if let Some(owner) = member_at(evidence, &new.peer_urls)
             && !owner.learner
             && let Some(id) = owner.id
         {
@@ -455,7 +456,7 @@ impl MemberPlanner<'_, '_> {
             self.builder.add_consequence(sentence!(
                 "etcd {release} does not store the promotion where 3.6 reads it (etcd#19557): run {} \
                  before you upgrade.",
-                Part::Command(self.builder.input.view.connection.etcdtop("upgrade-check"))
+                Part::Command(self.builder.input.evidence.connection.etcdtop("upgrade-check"))
             ));
         }
     }
@@ -469,8 +470,8 @@ impl MemberPlanner<'_, '_> {
             );
             return;
         }
-        let view = &self.builder.input.view;
-        if peer_urls.iter().any(|url| !is_scheme_in_use(view, url)) {
+        let evidence = &self.builder.input.evidence;
+        if peer_urls.iter().any(|url| !is_scheme_in_use(evidence, url)) {
             self.builder.warn("no member has a peer URL with this scheme: check http and https");
         }
     }

@@ -38,22 +38,22 @@ impl PlanBuilder<'_> {
 
     /// Compares the removal with the repair that loses least. `m` is on this host, so its data is known.
     fn compare_with_repair(&mut self, m: &MemberView) {
-        let view = &self.input.view;
-        let Some(evidence) = repair_evidence(view) else {
+        let evidence = &self.input.evidence;
+        let Some(facts) = repair_evidence(evidence) else {
             return;
         };
-        let choice = choose_repair(&evidence);
-        let next = advise(&evidence, &choice);
-        let is_uncompared = needs_private_copy(&evidence, &choice.repair);
+        let choice = choose_repair(&facts);
+        let next = advise(&facts, &choice);
+        let is_uncompared = needs_private_copy(&facts, &choice.repair);
         if choice.loses_own_writes || is_uncompared {
-            self.show_copies(&list_copies(&evidence));
+            self.show_copies(&list_copies(&facts));
         }
         if matches!(choice.repair, Repair::Mount(_)) {
             self.block(sentence!("the disk of {} is not mounted", m), next);
         } else if is_uncompared {
-            self.warn_of_own_writes(m, copy_first(&evidence, &choice.repair, NextStep::default()));
+            self.warn_of_own_writes(m, copy_first(&facts, &choice.repair, NextStep::default()));
         } else if matches!(choice.repair, Repair::Start | Repair::Reconnect(_) | Repair::PutBack(_)) {
-            let diagnose = Part::Command(view.connection.etcdtop("diagnose"));
+            let diagnose = Part::Command(evidence.connection.etcdtop("diagnose"));
             self.warn(sentence!("{} has valid files, and may need no new data. First run {}", m, diagnose));
         } else if choice.loses_own_writes {
             self.warn(sentence!("writes that only {} has are lost", m));
@@ -69,19 +69,19 @@ impl PlanBuilder<'_> {
     }
 
     fn check_old_data(&mut self, m: &MemberView) {
-        let view = &self.input.view;
-        if local_etcd_of(view, m).is_some() && !m.state.is_healthy() {
+        let evidence = &self.input.evidence;
+        if local_etcd_of(evidence, m).is_some() && !m.state.is_healthy() {
             self.compare_with_repair(m);
         } else if m.client_urls.is_empty() {
             self.warn(sentence!(
                 "{} has never joined this cluster, and may have the data of an earlier one: first {}",
                 m,
-                view.cause_advice(m).to_string()
+                evidence.cause_advice(m).to_string()
             ));
         }
         if self.has_different_data(m) && !m.learner {
-            self.show_copies(&list_members(view));
-            self.warn_of_own_writes(m, save_member(m).with_flags(&view.connection));
+            self.show_copies(&list_members(evidence));
+            self.warn_of_own_writes(m, save_member(m).with_flags(&evidence.connection));
         }
     }
 
@@ -89,9 +89,9 @@ impl PlanBuilder<'_> {
     /// cluster that accepts writes, if its `--initial-cluster` names only itself. That is so for the first
     /// member of kubeadm.
     fn check_old_process(&mut self, m: &MemberView) {
-        let view = &self.input.view;
-        let local = local_etcd_of(view, m);
-        let stop = advise_stop(view, m);
+        let evidence = &self.input.evidence;
+        let local = local_etcd_of(evidence, m);
+        let stop = advise_stop(evidence, m);
         let is_down_voter = !m.learner
             && matches!(m.state, MemberState::Refused | MemberState::Restarting | MemberState::Starting);
         if is_down_voter && local.is_some_and(|etcd| etcd.installation.is_active_static_pod()) {
@@ -108,7 +108,7 @@ impl PlanBuilder<'_> {
             let reason = sentence!("{} runs as a separate cluster with writes of its own", m);
             return self.block(reason, advise_on_two_clusters());
         }
-        let may_start_empty = view.installation_of(m).row().may_start_empty;
+        let may_start_empty = evidence.installation_of(m).row().may_start_empty;
         if is_down_voter && may_start_empty && !local.is_some_and(is_stopped_on_purpose) {
             self.warn(format!("first {stop}: it could start as an empty cluster"));
         }
@@ -116,9 +116,9 @@ impl PlanBuilder<'_> {
 }
 
 /// Returns the etcd of this host, if it is the member `m`.
-fn local_etcd_of<'a>(view: &'a ClusterEvidence, m: &MemberView) -> Option<&'a LocalEtcd> {
-    let etcd = view.local_etcd.as_deref()?;
-    if view.row_of(etcd)?.id == m.id { Some(etcd) } else { None }
+fn local_etcd_of<'a>(evidence: &'a ClusterEvidence, m: &MemberView) -> Option<&'a LocalEtcd> {
+    let etcd = evidence.local_etcd.as_deref()?;
+    if evidence.row_of(etcd)?.id == m.id { Some(etcd) } else { None }
 }
 
 fn is_stopped_on_purpose(etcd: &LocalEtcd) -> bool {
@@ -127,13 +127,13 @@ fn is_stopped_on_purpose(etcd: &LocalEtcd) -> bool {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the user has asked to remove this member")]
-fn advise_stop(view: &ClusterEvidence, m: &MemberView) -> NextStep {
-    let installation = view.installation_of(m);
+fn advise_stop(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
+    let installation = evidence.installation_of(m);
     if installation.kind == InstallationKind::Unknown {
         return Change::new(sentence!("stop etcd on the host of {}", m)).measured();
     }
     let stop = installation.stop_advice().measured();
-    if local_etcd_of(view, m).is_some() || !installation.row().can_inspect_host {
+    if local_etcd_of(evidence, m).is_some() || !installation.row().can_inspect_host {
         return stop;
     }
     stop.on(sentence!("the host of {}", m))

@@ -42,11 +42,11 @@ impl PlanBuilder<'_> {
         let action = StepAction::CheckPerf { options: options.clone() };
         let share = percent(MAX_PERF_QUOTA_SHARE);
         self.require(
-            check_before(self.plan.cluster, &self.input.view, options),
+            check_before(self.plan.cluster, &self.input.evidence, options),
             format!("all voters healthy, no alarm, each db stays below {share} of its quota"),
         );
         let unknown: Vec<_> =
-            self.input.view.members.iter().filter(|m| m.listed && m.quota() == Quota::Unknown).collect();
+            self.input.evidence.members.iter().filter(|m| m.listed && m.quota() == Quota::Unknown).collect();
         if !unknown.is_empty() {
             self.warn(sentence!(
                 "the quota of {} is unknown: if it is below the default of {DEFAULT_QUOTA}, the check can \
@@ -65,7 +65,7 @@ impl PlanBuilder<'_> {
         self.usage_checks(usage);
         let prefix = shell_quoted(&String::from_utf8_lossy(&prefix.key));
         let etcdctl =
-            self.input.view.connection.etcdctl(&format!("check perf --load={load} --prefix={prefix}"));
+            self.input.evidence.connection.etcdctl(&format!("check perf --load={load} --prefix={prefix}"));
         let step = Step::new(action, sentence!("write {rate} keys/s for {duration}"), etcdctl);
         self.plan.steps.push(Step { fixed_estimate: Some(options.duration()), ..step });
     }

@@ -107,20 +107,20 @@ mod tests {
         zip.start_file("etcd-snapshot-h-1798000000", zip::write::SimpleFileOptions::default()).unwrap();
         zip.write_all(&fs::read(FILE).unwrap()).unwrap();
         zip.finish().unwrap();
-        let find = |view: &ClusterEvidence| {
+        let find = |evidence: &ClusterEvidence| {
             let mut saved = Vec::new();
-            OtherToolSearch::new(host.clone()).mark_newest(&mut saved, Path::new("/none"), view, None);
-            newest(&saved, view.cluster_id.unwrap()).map(|s| s.path.clone())
+            OtherToolSearch::new(host.clone()).mark_newest(&mut saved, Path::new("/none"), evidence, None);
+            newest(&saved, evidence.cluster_id.unwrap()).map(|s| s.path.clone())
         };
-        let mut view = healthy(3);
-        assert_eq!(find(&view), None);
-        view.members[1].id = Some(stored_members(&Snapshot::open(FILE.as_ref()).unwrap()).unwrap()[0].id);
-        assert_eq!(find(&view), Some(file.clone()));
+        let mut evidence = healthy(3);
+        assert_eq!(find(&evidence), None);
+        evidence.members[1].id = Some(stored_members(&Snapshot::open(FILE.as_ref()).unwrap()).unwrap()[0].id);
+        assert_eq!(find(&evidence), Some(file.clone()));
 
         // The member name decides for a file that is too large to unpack.
         for (name, is_member) in [("m2", true), ("other", false)] {
             fs::write(db.join("etcd/name"), name).unwrap();
-            assert_eq!(is_snapshot_of_member(&host, &file, &view), is_member);
+            assert_eq!(is_snapshot_of_member(&host, &file, &evidence), is_member);
         }
     }
 }

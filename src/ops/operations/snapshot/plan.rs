@@ -50,7 +50,7 @@ impl<'a> PlanBuilder<'a> {
             self.warn("no known snapshot of this cluster: save one first");
             return;
         };
-        let old = time_between(saved_at, self.input.view.at);
+        let old = time_between(saved_at, self.input.evidence.at);
         let place = self.input.last_snapshot_file.as_ref().map(|file| format!(", in {}", file.display()));
         let place = place.unwrap_or_default();
         if old < MAX_SNAPSHOT_AGE {
@@ -66,17 +66,17 @@ impl<'a> PlanBuilder<'a> {
             || self
                 .input
                 .last_snapshot
-                .is_some_and(|at| time_between(at, self.input.view.at) < NEW_SNAPSHOT_AGE)
+                .is_some_and(|at| time_between(at, self.input.evidence.at) < NEW_SNAPSHOT_AGE)
     }
 
     /// Returns whether a member has different data, according to a hash check, a CORRUPT alarm or its
     /// revision.
     pub fn has_different_data(&self, m: &MemberView) -> bool {
-        has_different_data(&self.input.view, m, &self.input.different_data)
+        has_different_data(&self.input.evidence, m, &self.input.different_data)
     }
 
     pub fn snapshot_source(&self) -> Option<&'a MemberView> {
-        choose_source(&self.input.view, None, &self.input.different_data)
+        choose_source(&self.input.evidence, None, &self.input.different_data)
     }
 
     pub fn snapshot(
@@ -86,7 +86,7 @@ impl<'a> PlanBuilder<'a> {
         name: Option<&str>,
         verify: VerifyLevel,
     ) -> Result<(), PlanError> {
-        let source = choose_source(&self.input.view, member, &self.input.different_data);
+        let source = choose_source(&self.input.evidence, member, &self.input.different_data);
         let source = source.ok_or("no member responds, so no snapshot can be saved")?;
         self.plan.title = sentence!("Snapshot{}", self.of_cluster());
         self.add_consequence(
@@ -99,7 +99,7 @@ impl<'a> PlanBuilder<'a> {
             return Ok(());
         }
         self.pass(sentence!("{} responds", source));
-        if has_no_leader(&self.input.view, source) {
+        if has_no_leader(&self.input.evidence, source) {
             self.warn("the snapshot may lack the newest writes: its member has no leader");
             return Ok(());
         }
@@ -125,7 +125,7 @@ impl<'a> PlanBuilder<'a> {
             SnapshotFirst::ByDefault => "set --snapshot-dir, or run without a snapshot (--no-snapshot)",
         };
         let before = self.plan.request.properties().rollback_of;
-        let is_for_repair = is_needed_for_repair(&self.input.view, source, before);
+        let is_for_repair = is_needed_for_repair(&self.input.evidence, source, before);
         let space = match &self.input.snapshot_space {
             None => return,
             Some(Ok(space)) => space,
@@ -162,7 +162,7 @@ impl<'a> PlanBuilder<'a> {
     /// The final name gets the time of the snapshot.
     fn snapshot_name(&self) -> String {
         let cluster = safe_name(&self.input.cluster_name);
-        format!("{cluster}-{}.db", self.input.view.at.strftime(TIME_IN_NAME))
+        format!("{cluster}-{}.db", self.input.evidence.at.strftime(TIME_IN_NAME))
     }
 
     pub fn snapshot_step(
@@ -175,7 +175,7 @@ impl<'a> PlanBuilder<'a> {
         let Some(id) = source.id else { return };
         let file = directory.join(name.unwrap_or(&self.snapshot_name()));
         let path = shell_quoted(&file.display().to_string());
-        let etcdctl = etcdctl_for_member(&self.input.view, id, &format!("snapshot save {path}"));
+        let etcdctl = etcdctl_for_member(&self.input.evidence, id, &format!("snapshot save {path}"));
         let hold_policy = self.input.options.hold_policy;
         let before = self.plan.request.properties().rollback_of;
         let numbered = name.is_none();

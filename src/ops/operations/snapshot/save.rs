@@ -127,13 +127,13 @@ async fn start_writer(
 /// Returns the metadata that is known before the file is read. [`finalize`] adds the name and the results of
 /// the verification.
 fn unverified_metadata(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     member: MemberId,
     written: &WrittenSnapshot,
     before: Option<RiskyOperation>,
 ) -> SnapshotMetadata {
-    let status = view.member(member).and_then(|m| m.status.as_ref());
-    let members = view.members.iter().filter(|m| m.listed).map(|m| MetadataMember {
+    let status = evidence.member(member).and_then(|m| m.status.as_ref());
+    let members = evidence.members.iter().filter(|m| m.listed).map(|m| MetadataMember {
         id: m.id,
         name: m.name.raw().to_owned(),
         peer_urls: raw_urls(&m.peer_urls),
@@ -145,8 +145,8 @@ fn unverified_metadata(
         sha256: written.sha256.clone(),
         file_sha256: written.file_sha256.clone(),
         size: Bytes(written.size),
-        cluster_id: view.cluster_id,
-        cluster_name: name_in_metadata(view),
+        cluster_id: evidence.cluster_id,
+        cluster_name: name_in_metadata(evidence),
         taken_from: member,
         taken_at: jiff::Timestamp::now(),
         etcd_version: status.map(|status| status.version.raw().to_owned()),
@@ -157,8 +157,8 @@ fn unverified_metadata(
         loss_count: 0,
         verified: Verification::Unknown,
         last_drill_at: None,
-        is_after_change: view.alarming_change().is_some(),
-        has_no_leader: view.member(member).is_some_and(|m| has_no_leader(view, m)),
+        is_after_change: evidence.alarming_change().is_some(),
+        has_no_leader: evidence.member(member).is_some_and(|m| has_no_leader(evidence, m)),
         lacks_v2_keys: false,
         rollback: before.map(RollbackPoint::new),
     }

@@ -14,27 +14,27 @@ use crate::ops::plan::conditions::{MAX_LAG, has_caught_up, lag};
 /// Returns `member`, or else applies the rule of this file.
 /// `different_data` are the members whose data differed in the last hash check.
 pub fn choose_source<'a>(
-    view: &'a ClusterEvidence,
+    evidence: &'a ClusterEvidence,
     member: Option<MemberId>,
     different_data: &[MemberId],
 ) -> Option<&'a MemberView> {
     if let Some(id) = member {
-        return view.member(id);
+        return evidence.member(id);
     }
-    let responding = view.responding().filter(|m| m.listed && m.id.is_some());
-    let (named, mut candidates): (Vec<_>, Vec<_>) = responding.partition(|m| is_named(view, m));
-    if named.iter().any(|m| is_current(view, m)) {
+    let responding = evidence.responding().filter(|m| m.listed && m.id.is_some());
+    let (named, mut candidates): (Vec<_>, Vec<_>) = responding.partition(|m| is_named(evidence, m));
+    if named.iter().any(|m| is_current(evidence, m)) {
         candidates.clear();
     }
     for own in &named {
-        candidates.retain(|other| can_replace(view, other, own, different_data));
+        candidates.retain(|other| can_replace(evidence, other, own, different_data));
     }
     named.into_iter().chain(candidates).min_by_key(|m| {
         (
-            has_different_data(view, m, different_data),
+            has_different_data(evidence, m, different_data),
             m.learner,
             !m.state.is_healthy(),
-            !has_caught_up(view, m),
+            !has_caught_up(evidence, m),
             m.role == Role::Leader,
             m.latency,
         )
@@ -42,45 +42,49 @@ pub fn choose_source<'a>(
 }
 
 /// Returns whether a hash check, a CORRUPT alarm or its revision shows that a member has different data.
-pub fn has_different_data(view: &ClusterEvidence, m: &MemberView, different_data: &[MemberId]) -> bool {
-    m.id.is_some_and(|id| different_data.contains(&id)) || view.has_different_data(m)
+pub fn has_different_data(evidence: &ClusterEvidence, m: &MemberView, different_data: &[MemberId]) -> bool {
+    m.id.is_some_and(|id| different_data.contains(&id)) || evidence.has_different_data(m)
 }
 
 /// Returns whether a member responds without a leader. Other members may then have accepted newer writes.
-pub fn has_no_leader(view: &ClusterEvidence, m: &MemberView) -> bool {
+pub fn has_no_leader(evidence: &ClusterEvidence, m: &MemberView) -> bool {
     if !m.state.is_responding() {
         return false;
     }
     // A learner takes no part in elections, so it may still report a leader that is dead.
-    if m.learner && view.voters().any(|voter| voter.state.is_responding()) && view.outage().is_some() {
+    if m.learner && evidence.voters().any(|voter| voter.state.is_responding()) && evidence.outage().is_some()
+    {
         return true;
     }
     m.status.as_ref().is_some_and(|status| status.leader.is_none())
 }
 
-fn is_named(view: &ClusterEvidence, m: &MemberView) -> bool {
+fn is_named(evidence: &ClusterEvidence, m: &MemberView) -> bool {
     let mut endpoints = m.endpoint.iter().chain(&m.other_endpoints);
     // The endpoint of a load balancer names no member.
     !m.has_shared_endpoint
-        && endpoints.any(|own| view.connection.named_endpoints.iter().any(|named| named.same_address(own)))
+        && endpoints
+            .any(|own| evidence.connection.named_endpoints.iter().any(|named| named.same_address(own)))
 }
 
 /// The lag is unknown if this host cannot reach the leader.
-fn is_current(view: &ClusterEvidence, m: &MemberView) -> bool {
-    !m.learner && !has_no_leader(view, m) && lag(view, m).is_none_or(|lag| lag <= MAX_LAG)
+fn is_current(evidence: &ClusterEvidence, m: &MemberView) -> bool {
+    !m.learner && !has_no_leader(evidence, m) && lag(evidence, m).is_none_or(|lag| lag <= MAX_LAG)
 }
 
 /// Raft gives all members the same writes in the same order, unless their data differs.
 fn can_replace(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     other: &MemberView,
     named: &MemberView,
     different_data: &[MemberId],
 ) -> bool {
-    if has_different_data(view, other, different_data) || has_different_data(view, named, different_data) {
+    if has_different_data(evidence, other, different_data)
+        || has_different_data(evidence, named, different_data)
+    {
         return false;
     }
-    !has_no_leader(view, other) && revision(other) >= revision(named)
+    !has_no_leader(evidence, other) && revision(other) >= revision(named)
 }
 
 fn revision(m: &MemberView) -> Option<Revision> {
@@ -104,13 +108,13 @@ mod tests {
         view
     }
 
-    fn cut_off(view: &mut ClusterEvidence, index: usize) {
-        view.members[index].state = MemberState::NoLeader;
-        view.members[index].status.as_mut().unwrap().leader = None;
+    fn cut_off(evidence: &mut ClusterEvidence, index: usize) {
+        evidence.members[index].state = MemberState::NoLeader;
+        evidence.members[index].status.as_mut().unwrap().leader = None;
     }
 
-    fn is_m3(view: &ClusterEvidence, different_data: &[MemberId]) -> bool {
-        choose_source(view, None, different_data).unwrap().id == view.members[2].id
+    fn is_m3(evidence: &ClusterEvidence, different_data: &[MemberId]) -> bool {
+        choose_source(evidence, None, different_data).unwrap().id == evidence.members[2].id
     }
 
     #[test]

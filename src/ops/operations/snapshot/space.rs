@@ -29,16 +29,18 @@ pub fn space_on_disk(directory: &Path) -> Result<DirectorySpace, DirectoryError>
 /// Returns whether the snapshot saves data that is in danger, or is a step of a plan that ends NOSPACE.
 /// `before` is the operation that follows it.
 pub(super) fn is_needed_for_repair(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     source: &MemberView,
     before: Option<RiskyOperation>,
 ) -> bool {
-    if has_no_leader(view, source) || view.local_etcd_of(source).is_some_and(LocalEtcd::has_deleted_db) {
+    if has_no_leader(evidence, source)
+        || evidence.local_etcd_of(source).is_some_and(LocalEtcd::has_deleted_db)
+    {
         return true;
     }
-    let is_corrupt = view.alarm_member_ids(AlarmKind::Corrupt).next().is_some();
-    let is_split = view.members.iter().any(|m| m.separate.is_some());
-    is_corrupt || is_split || (before.is_some() && view.has_no_space())
+    let is_corrupt = evidence.alarm_member_ids(AlarmKind::Corrupt).next().is_some();
+    let is_split = evidence.members.iter().any(|m| m.separate.is_some());
+    is_corrupt || is_split || (before.is_some() && evidence.has_no_space())
 }
 
 pub(super) fn advise_on_missing_mount(entry: &FstabEntry) -> NextStep {

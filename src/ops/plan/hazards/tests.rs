@@ -198,8 +198,9 @@ fn worst_check(request: &PlanRequest, input: &PlanInput, hazard: Hazard) -> Opti
     let mut reasons = found.map(|found| found.refusal.reason.to_string()).collect_vec();
     if hazard == Hazard::FullDisk {
         // A defragmentation has its own check of the disk.
-        reasons
-            .extend(input.view.members.iter().filter_map(|m| Some(input.view.disk_shortage(m)?.to_string())));
+        reasons.extend(
+            input.evidence.members.iter().filter_map(|m| Some(input.evidence.disk_shortage(m)?.to_string())),
+        );
     }
     let checks = plan(request, input).unwrap().checks.into_iter();
     checks

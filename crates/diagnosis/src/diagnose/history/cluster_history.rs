@@ -105,23 +105,23 @@ impl ClusterHistory {
     /// Adds the values of now that the readings of the newest view have, for the charts.
     pub(crate) fn add_shown(
         &mut self,
-        view: &ClusterEvidence,
+        evidence: &ClusterEvidence,
         values: impl Iterator<Item = (SeriesKey, f64)>,
     ) {
         if self.store.detail == Detail::Brief {
             return;
         }
         let signals = stored_signals().filter(|signal| ONLY_IN_CHARTS.contains(&signal.name));
-        let levels = signals.cartesian_product(&view.members).filter_map(|(signal, m)| {
+        let levels = signals.cartesian_product(&evidence.members).filter_map(|(signal, m)| {
             let level = match signal.measure {
-                Measure::Level(read) => read(view, m)?,
+                Measure::Level(read) => read(evidence, m)?,
                 Measure::Poll(read) if m.state.is_responding() => read(m)?,
                 _ => return None,
             };
             Some(((m.id?, signal.name), level))
         });
         let writes = self.write_rate().map(|rate| ((WHOLE_CLUSTER, names::WRITES), rate));
-        self.shown.push(view.at, values.chain(levels).chain(writes));
+        self.shown.push(evidence.at, values.chain(levels).chain(writes));
     }
 
     /// The host's clock was set. All samples move with it, so that their age and the rates stay right.

@@ -18,7 +18,7 @@ mod steps;
 
 use crate::advice::change::harmless;
 use crate::advice::next_step::{Action, NextStep};
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::reports::{Culprit, ResourceReport};
 use crate::diagnose::finding::{Finding, FindingKind, Layer, MemberKey};
 use crate::diagnose::signals::names;
@@ -36,16 +36,16 @@ const STARVED: f64 = 0.9;
 const HEARTBEAT: f64 = 0.1;
 
 /// Returns `None` if the finding is about no resource.
-pub(super) fn search_consumers(input: &Evidence<'_>, finding: &Finding) -> Option<ResourceReport> {
-    let view = input.view;
+pub(super) fn search_consumers(input: &RuleInput<'_>, finding: &Finding) -> Option<ResourceReport> {
+    let evidence = input.evidence;
     let members = affected_members(input, finding);
     let proven = proven_resource(input, finding);
     let resource = match proven {
         Some(resource) => resource,
         None => suspected_resource(input, finding, members.first()?)?,
     };
-    let local = members.iter().copied().find(|m| view.is_local(m));
-    let remote = members.iter().copied().find(|m| !view.is_local(m));
+    let local = members.iter().copied().find(|m| evidence.is_local(m));
+    let remote = members.iter().copied().find(|m| !evidence.is_local(m));
     let mut report = ResourceReport {
         resource,
         is_proven: proven.is_some(),
@@ -61,16 +61,16 @@ pub(super) fn search_consumers(input: &Evidence<'_>, finding: &Finding) -> Optio
     if let Some(m) = local {
         report.culprit = finding.culprit().cloned();
         if resource == Resource::Space {
-            add_space(view, m, &mut report);
+            add_space(evidence, m, &mut report);
         } else {
-            compare_consumers(view, finding, m, &mut report);
+            compare_consumers(evidence, finding, m, &mut report);
         }
         if remote.is_some() && report.steps.action().is_none() {
             report.steps = report.steps.on(sentence!("the host of {}", m));
         }
     }
     let needs_other_host = remote.is_some() || local.is_none();
-    if needs_other_host && let Some(look) = steps::look_on_other_host(view, resource, remote) {
+    if needs_other_host && let Some(look) = steps::look_on_other_host(evidence, resource, remote) {
         report.steps = report.steps.then(look);
     }
     Some(report)
@@ -78,20 +78,20 @@ pub(super) fn search_consumers(input: &Evidence<'_>, finding: &Finding) -> Optio
 
 /// Gives the culprit to the parts about the same resource of this host.
 /// A part can last longer than the finding that explains it.
-pub(super) fn share_with_parts(input: &Evidence<'_>, finding: &mut Finding) {
+pub(super) fn share_with_parts(input: &RuleInput<'_>, finding: &mut Finding) {
     let Some(ResourceReport { resource, culprit: Some(culprit), .. }) = &finding.context.resource else {
         return;
     };
     for part in &mut finding.context.parts {
-        let is_local = part.rows(input.view).iter().any(|m| input.view.is_local(m));
+        let is_local = part.rows(input.evidence).iter().any(|m| input.evidence.is_local(m));
         if is_local && proven_resource(input, part) == Some(*resource) {
             part.context.kept_culprit = Some(culprit.clone());
         }
     }
 }
 
-fn affected_members<'a>(input: &Evidence<'a>, finding: &Finding) -> Vec<&'a MemberView> {
-    let mut members = finding.rows(input.view);
+fn affected_members<'a>(input: &RuleInput<'a>, finding: &Finding) -> Vec<&'a MemberView> {
+    let mut members = finding.rows(input.evidence);
     // An outage has all members that do not serve, and only some of them stall.
     if finding.is_unavailability() && members.len() > 1 {
         members.retain(|m| input.stall_of(m).is_some());
@@ -100,7 +100,7 @@ fn affected_members<'a>(input: &Evidence<'a>, finding: &Finding) -> Vec<&'a Memb
 }
 
 /// Only the cause counts. The findings that it explains can be about anything.
-fn proven_resource(input: &Evidence<'_>, finding: &Finding) -> Option<Resource> {
+fn proven_resource(input: &RuleInput<'_>, finding: &Finding) -> Option<Resource> {
     match finding.cause {
         Some(Cause::SlowDisk) => Some(Resource::Disk),
         Some(Cause::DiskFull) => Some(Resource::Space),
@@ -110,8 +110,8 @@ fn proven_resource(input: &Evidence<'_>, finding: &Finding) -> Option<Resource> 
 }
 
 /// A member responds late if it waits for its disk or for a CPU.
-fn suspected_resource(input: &Evidence<'_>, finding: &Finding, m: &MemberView) -> Option<Resource> {
-    let waiting = input.view.known_host(m).and_then(|host| host.cpu_wait.ok()?.waiting);
+fn suspected_resource(input: &RuleInput<'_>, finding: &Finding, m: &MemberView) -> Option<Resource> {
+    let waiting = input.evidence.known_host(m).and_then(|host| host.cpu_wait.ok()?.waiting);
     if finding.is_unavailability() && m.state == MemberState::Hung && waiting >= Some(STARVED) {
         return Some(Resource::Cpu);
     }
@@ -124,23 +124,28 @@ fn suspected_resource(input: &Evidence<'_>, finding: &Finding, m: &MemberView) -
 }
 
 /// Updates the culprit in `report` with the consumers of now.
-fn compare_consumers(view: &ClusterEvidence, finding: &Finding, m: &MemberView, report: &mut ResourceReport) {
+fn compare_consumers(
+    evidence: &ClusterEvidence,
+    finding: &Finding,
+    m: &MemberView,
+    report: &mut ResourceReport,
+) {
     let resource = report.resource;
     if let Some(earlier) = &report.culprit {
         report.culprit_observations = vec![sentence!("earlier: {}", &earlier.line)];
         report.steps = steps::stop_if_still_busy(earlier);
     }
     // The consumers of now say nothing about a problem of the past.
-    let Some(usage) = view.usage_beside(m).filter(|_| finding.life.is_lasting()) else {
+    let Some(usage) = evidence.usage_beside(m).filter(|_| finding.life.is_lasting()) else {
         let can_show_host = resource != Resource::Memory && finding.next.action().is_none();
-        if report.culprit.is_none() && view.host_usage.is_none() && can_show_host {
+        if report.culprit.is_none() && evidence.host_usage.is_none() && can_show_host {
             report.steps = harmless!("see the top consumers of the {resource}").by_action(Action::ShowHost);
         }
         return;
     };
-    let mut suspects = match usage.attribute(resource, view.known_host(m)) {
+    let mut suspects = match usage.attribute(resource, evidence.known_host(m)) {
         Attribution::Checked(consumer) => {
-            let culprit = new_culprit(view, usage, consumer, resource, m);
+            let culprit = new_culprit(evidence, usage, consumer, resource, m);
             report.culprit_observations = vec![culprit.line.clone()];
             report.steps = steps::stop_culprit(finding, &culprit, consumer);
             report.culprit = Some(culprit);
@@ -150,7 +155,7 @@ fn compare_consumers(view: &ClusterEvidence, finding: &Finding, m: &MemberView, 
     };
     suspects.truncate(MAX_SUSPECTS);
     if resource == Resource::Disk {
-        report.other_observations.extend(describe_disk(view, usage, m));
+        report.other_observations.extend(describe_disk(evidence, usage, m));
         report.other_observations.extend(describe_io_accounting(usage, &suspects));
     }
     if !suspects.is_empty() {
@@ -165,27 +170,27 @@ fn compare_consumers(view: &ClusterEvidence, finding: &Finding, m: &MemberView, 
     } else if report.culprit.is_none() && !usage.span.is_zero() {
         add_absence(usage, report);
         if resource == Resource::Disk {
-            report.other_observations.extend(describe_data_directory(view, m));
+            report.other_observations.extend(describe_data_directory(evidence, m));
         }
         // A cause in the log has its own look, and a limit of the process needs none.
         if resource == Resource::Disk
             && finding.kind != FindingKind::Log
             && finding.layer != Some(Layer::Process)
         {
-            report.steps = steps::watch_disk(view, m);
+            report.steps = steps::watch_disk(evidence, m);
         }
     }
 }
 
 /// The kernel does not say to which file system of a disk a program writes, so no writer is blamed.
-fn add_space(view: &ClusterEvidence, m: &MemberView, report: &mut ResourceReport) {
+fn add_space(evidence: &ClusterEvidence, m: &MemberView, report: &mut ResourceReport) {
     let lines = &mut report.other_observations;
-    if let Some(disk) = view.shown_disk(m)
+    if let Some(disk) = evidence.shown_disk(m)
         && let Some(contents) = disk.describe_contents()
     {
         lines.push(format!("on the file system of {}: {contents}", disk.directory).into());
     }
-    if let Some(usage) = view.usage_beside(m) {
+    if let Some(usage) = evidence.usage_beside(m) {
         for writer in usage.large_consumers(Resource::Space).into_iter().take(MAX_SUSPECTS) {
             lines.push(describe(usage, writer, Resource::Space, m));
             report.consumers.push(writer.name.clone());
@@ -194,14 +199,14 @@ fn add_space(view: &ClusterEvidence, m: &MemberView, report: &mut ResourceReport
 }
 
 fn new_culprit(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     usage: &HostUsage,
     consumer: &Consumer,
     resource: Resource,
     m: &MemberView,
 ) -> Culprit {
     let mut line = describe(usage, consumer, resource, m);
-    let of_etcd = view.known_host(m).and_then(|host| usage.of_etcd(host.pid)?.format_amount(resource));
+    let of_etcd = evidence.known_host(m).and_then(|host| usage.of_etcd(host.pid)?.format_amount(resource));
     if let Some(amount) = of_etcd {
         line.push(format!("; etcd {amount}"));
     }
@@ -236,16 +241,16 @@ fn describe(usage: &HostUsage, consumer: &Consumer, resource: Resource, m: &Memb
     sentence!("{consumer} {amount} on the host of {}", m)
 }
 
-fn describe_disk(view: &ClusterEvidence, usage: &HostUsage, m: &MemberView) -> Option<Sentence> {
-    let traffic = usage.describe_disk_traffic(view.known_host(m).map(|host| host.pid))?;
+fn describe_disk(evidence: &ClusterEvidence, usage: &HostUsage, m: &MemberView) -> Option<Sentence> {
+    let traffic = usage.describe_disk_traffic(evidence.known_host(m).map(|host| host.pid))?;
     Some(sentence!("the disk of {} is {} busy now: it {traffic}", m, percent(usage.disk?.busy)))
 }
 
 /// Returns a text such as `the data directory /var/lib/etcd is on the mount /var (ext4, sda)`.
-fn describe_data_directory(view: &ClusterEvidence, m: &MemberView) -> Option<Sentence> {
-    let disk = view.shown_disk(m)?;
+fn describe_data_directory(evidence: &ClusterEvidence, m: &MemberView) -> Option<Sentence> {
+    let disk = evidence.shown_disk(m)?;
     // A container has its own path.
-    let on_host = view.local_etcd_of(m).and_then(|etcd| etcd.installation.data_dir.as_deref());
+    let on_host = evidence.local_etcd_of(m).and_then(|etcd| etcd.installation.data_dir.as_deref());
     let directory = if let Some(path) = on_host { quoted_path(path) } else { disk.directory.to_string() };
     let mut line = sentence!("the data directory {directory} is on ");
     line.push(

@@ -11,7 +11,7 @@
 use itertools::Itertools;
 
 use crate::advice::open_files::find_process;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::reports::{LoadReport, TopLoad};
 use crate::diagnose::finding::{Finding, Layer, Pane};
 use crate::diagnose::readings::{Reading, StreamedReads};
@@ -24,7 +24,7 @@ use crate::model::units::{latency, thousands};
 use crate::model::{Bytes, MemberView, Sentence, sentence};
 
 /// The report is empty unless the finding is about a load that lasts.
-pub(super) fn find_source(input: &Evidence<'_>, finding: &Finding) -> LoadReport {
+pub(super) fn find_source(input: &RuleInput<'_>, finding: &Finding) -> LoadReport {
     let mut report = LoadReport::default();
     let Pane::Clients(order) = finding.shown_pane() else { return report };
     let mut top = TopLoad::default();
@@ -57,18 +57,18 @@ pub(super) fn find_source(input: &Evidence<'_>, finding: &Finding) -> LoadReport
 }
 
 fn top_client<'a>(
-    input: &Evidence<'a>,
+    input: &RuleInput<'a>,
     finding: &Finding,
     order: ClientOrder,
 ) -> Option<(&'a MemberView, &'a ClientLoad)> {
-    let view = input.view;
-    let members = finding.rows(view).into_iter();
-    let clients = members.flat_map(|m| view.known_clients(m).iter().map(move |client| (m, client)));
+    let evidence = input.evidence;
+    let members = finding.rows(evidence).into_iter();
+    let clients = members.flat_map(|m| evidence.known_clients(m).iter().map(move |client| (m, client)));
     clients.filter(|(_, client)| !client.is_monitoring()).max_by_key(|(_, client)| client.value(order))
 }
 
 /// The load can pause, use short connections, or go to another member. The top client is then a harmless one.
-fn is_main_client(input: &Evidence<'_>, finding: &Finding, client: &ClientLoad, order: ClientOrder) -> bool {
+fn is_main_client(input: &RuleInput<'_>, finding: &Finding, client: &ClientLoad, order: ClientOrder) -> bool {
     if client.value(order) < min_client_value(order) {
         return false;
     }
@@ -128,15 +128,15 @@ fn describe_client(m: &MemberView, client: &ClientLoad) -> Sentence {
     sentence!("top client of {}: {}, {}", m, client.name.to_string(), values.join(", "))
 }
 
-fn top_slow_requests(input: &Evidence<'_>, finding: &Finding, order: ClientOrder) -> Option<SlowRequests> {
-    let view = input.view;
-    let logs = finding.rows(view).into_iter().filter_map(|m| view.log_of(m));
+fn top_slow_requests(input: &RuleInput<'_>, finding: &Finding, order: ClientOrder) -> Option<SlowRequests> {
+    let evidence = input.evidence;
+    let logs = finding.rows(evidence).into_iter().filter_map(|m| evidence.log_of(m));
     let related = logs.flat_map(|log| &log.slow_requests).filter(|requests| {
-        requests.is_current(view.at)
+        requests.is_current(evidence.at)
             && is_during(requests, finding)
             && is_of_same_kind(requests, finding, order)
     });
-    SlowRequests::sum_recent(related, view.at).into_iter().next()
+    SlowRequests::sum_recent(related, evidence.at).into_iter().next()
 }
 
 fn is_during(requests: &SlowRequests, finding: &Finding) -> bool {

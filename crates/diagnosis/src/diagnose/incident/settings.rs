@@ -8,7 +8,7 @@
 
 use itertools::Itertools;
 
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::reports::SettingsReport;
 use crate::diagnose::finding::{Finding, MemberKey};
 use crate::model::host::cores;
@@ -17,21 +17,21 @@ use crate::model::host::settings::place::{CPU_LIMIT, FILE_LIMIT, IO_LIMIT, LIMIT
 use crate::model::units::thousands;
 use crate::model::{ClusterEvidence, MemberView, Part, sentence};
 
-pub(super) fn find_settings(input: &Evidence<'_>, finding: &Finding) -> SettingsReport {
+pub(super) fn find_settings(input: &RuleInput<'_>, finding: &Finding) -> SettingsReport {
     let mut report = SettingsReport::default();
-    let view = input.view;
+    let evidence = input.evidence;
     let names = setting_names(input, finding);
     // A signal has only the share of a limit, and a log has no value at all.
     if (finding.has_own_times() || finding.is_unavailability())
-        && let Some(m) = finding.members.first().and_then(|key| key.find(view))
+        && let Some(m) = finding.members.first().and_then(|key| key.find(evidence))
     {
         for name in &names {
-            if let Some(limit) = limit_in_effect(view, m, name) {
+            if let Some(limit) = limit_in_effect(evidence, m, name) {
                 report.observations.push(sentence!("the {name} of {} is {limit}", m));
             }
         }
     }
-    let Some((etcd, m)) = local_member_of(view, finding) else { return report };
+    let Some((etcd, m)) = local_member_of(evidence, finding) else { return report };
     for name in &names {
         for place in etcd.settings.files.places.iter().filter(|place| place.name == *name) {
             report.observations.push(sentence!("{} has {place}", m));
@@ -50,11 +50,11 @@ pub(super) fn find_settings(input: &Evidence<'_>, finding: &Finding) -> Settings
 }
 
 /// Writes each flag in the steps as the user has written it, such as `ETCD_QUOTA_BACKEND_BYTES`.
-pub(super) fn respell_flags(view: &ClusterEvidence, finding: &mut Finding) {
+pub(super) fn respell_flags(evidence: &ClusterEvidence, finding: &mut Finding) {
     if !finding.life.is_lasting() {
         return;
     }
-    let Some((etcd, _)) = local_member_of(view, finding) else { return };
+    let Some((etcd, _)) = local_member_of(evidence, finding) else { return };
     finding.next = std::mem::take(&mut finding.next).map_parts(|part| {
         if let Part::Flag(name) = &part
             && let Some(place) = etcd.settings.files.place_of(name)
@@ -67,10 +67,10 @@ pub(super) fn respell_flags(view: &ClusterEvidence, finding: &mut Finding) {
 
 /// Returns the member of this host, if the finding is about it or about the whole cluster.
 fn local_member_of<'a>(
-    view: &'a ClusterEvidence,
+    evidence: &'a ClusterEvidence,
     finding: &Finding,
 ) -> Option<(&'a LocalEtcd, &'a MemberView)> {
-    let (etcd, m) = view.local_row()?;
+    let (etcd, m) = evidence.local_row()?;
     if !finding.members.is_empty() && !finding.members.contains(&MemberKey::of(m)) {
         return None;
     }
@@ -78,10 +78,10 @@ fn local_member_of<'a>(
 }
 
 /// Returns the settings that the rule, the signal, the cause and the steps of a finding name.
-fn setting_names(input: &Evidence<'_>, finding: &Finding) -> Vec<String> {
+fn setting_names(input: &RuleInput<'_>, finding: &Finding) -> Vec<String> {
     let mut signals = Vec::from_iter(input.signal_of(finding));
     if finding.is_unavailability() {
-        let stalls = finding.rows(input.view).into_iter().filter_map(|m| input.stall_of(m));
+        let stalls = finding.rows(input.evidence).into_iter().filter_map(|m| input.stall_of(m));
         signals.extend(stalls.map(|reading| reading.signal));
     }
     let mut names = finding.cause.map_or_default(|cause| cause.row().settings.clone());
@@ -93,11 +93,11 @@ fn setting_names(input: &Evidence<'_>, finding: &Finding) -> Vec<String> {
 }
 
 /// Returns the limit that the kernel applies. A file can have another value until the next start.
-fn limit_in_effect(view: &ClusterEvidence, m: &MemberView, name: &str) -> Option<String> {
+fn limit_in_effect(evidence: &ClusterEvidence, m: &MemberView, name: &str) -> Option<String> {
     match name {
-        MEMORY_LIMIT => view.known_host(m)?.describe_memory_limits(),
-        IO_LIMIT => view.known_host(m)?.describe_io_limit(),
-        CPU_LIMIT => Some(cores(view.known_host(m)?.cpu_limit.ok()??)),
+        MEMORY_LIMIT => evidence.known_host(m)?.describe_memory_limits(),
+        IO_LIMIT => evidence.known_host(m)?.describe_io_limit(),
+        CPU_LIMIT => Some(cores(evidence.known_host(m)?.cpu_limit.ok()??)),
         FILE_LIMIT => Some(thousands(m.metrics.as_ref()?.max_fds?)),
         _ => None,
     }

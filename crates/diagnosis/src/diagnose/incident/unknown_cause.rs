@@ -14,7 +14,7 @@ use std::cmp::Reverse;
 use itertools::Itertools;
 
 use crate::advice::causes::CauseKind;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::{Finding, Layer, MemberKey};
 use crate::diagnose::log::{JudgedLog, RecentGroup};
 use crate::model::log::{Tally, WarningGroup};
@@ -23,7 +23,7 @@ use crate::model::{Part, Sentence, sentence};
 /// The limit applies to the signals, and to the log of each member.
 const MAX_LINES: usize = 3;
 
-pub(super) fn add_unknown_cause(input: &Evidence<'_>, findings: &mut [Finding]) {
+pub(super) fn add_unknown_cause(input: &RuleInput<'_>, findings: &mut [Finding]) {
     if findings.iter().any(|f| is_lasting_problem(f) && f.layer == Some(Layer::Process)) {
         return;
     }
@@ -42,7 +42,7 @@ pub(super) fn add_unknown_cause(input: &Evidence<'_>, findings: &mut [Finding]) 
     findings[index].context.unknown_cause = lines;
 }
 
-fn is_possible_cause(input: &Evidence<'_>, finding: &Finding, symptom: &Finding) -> bool {
+fn is_possible_cause(input: &RuleInput<'_>, finding: &Finding, symptom: &Finding) -> bool {
     if finding.key == symptom.key {
         return false;
     }
@@ -53,7 +53,7 @@ fn is_possible_cause(input: &Evidence<'_>, finding: &Finding, symptom: &Finding)
         return false;
     }
     // All requests wait for the leader.
-    let is_on_leader = input.view.leader.is_some_and(|id| finding.members.contains(&MemberKey::Id(id)));
+    let is_on_leader = input.evidence.leader.is_some_and(|id| finding.members.contains(&MemberKey::Id(id)));
     is_on_leader || finding.is_about_any(&symptom.members)
 }
 
@@ -61,11 +61,11 @@ fn is_lasting_problem(finding: &Finding) -> bool {
     finding.is_problem() && finding.life.is_lasting()
 }
 
-fn is_unexplained_symptom(input: &Evidence<'_>, finding: &Finding) -> bool {
+fn is_unexplained_symptom(input: &RuleInput<'_>, finding: &Finding) -> bool {
     is_lasting_problem(finding) && finding.culprit().is_none() && (finding.rule().is_symptom)(finding, input)
 }
 
-fn describe_unusual_signals(input: &Evidence<'_>) -> Vec<Sentence> {
+fn describe_unusual_signals(input: &RuleInput<'_>) -> Vec<Sentence> {
     input
         .signals
         .iter()
@@ -73,13 +73,13 @@ fn describe_unusual_signals(input: &Evidence<'_>) -> Vec<Sentence> {
         .sorted_by_key(|reading| Reverse(reading.severity()))
         .unique_by(|reading| reading.signal.name)
         .take(MAX_LINES)
-        .map(|reading| reading.describe_with_member(input.view))
+        .map(|reading| reading.describe_with_member(input.evidence))
         .collect()
 }
 
-fn describe_logs(input: &Evidence<'_>, finding: &Finding) -> Vec<Sentence> {
+fn describe_logs(input: &RuleInput<'_>, finding: &Finding) -> Vec<Sentence> {
     let mut lines = Vec::new();
-    for log in finding.rows(input.view).into_iter().filter_map(|m| JudgedLog::from_member(input, m)) {
+    for log in finding.rows(input.evidence).into_iter().filter_map(|m| JudgedLog::from_member(input, m)) {
         let groups = log.recent_groups();
         // A log has the same warning for each peer.
         for text in groups.iter().map(|recent| describe_warning(recent.group)).unique().take(MAX_LINES) {

@@ -53,18 +53,20 @@ impl<'a> JudgedLog<'a> {
     /// Returns one line for each of the first groups.
     pub fn describe(&self, groups: &[RecentGroup<'_>]) -> Vec<String> {
         let first = groups.iter().take(MAX_GROUPS);
-        first.map(|recent| format!("{}: {}", recent.tally(), recent.group.example(self.input.view))).collect()
+        first
+            .map(|recent| format!("{}: {}", recent.tally(), recent.group.example(self.input.evidence)))
+            .collect()
     }
 
     /// Returns the peers, or else the client or the key range of the worst example.
     pub fn subject(&self, groups: &[RecentGroup<'_>]) -> Option<String> {
-        let view = self.input.view;
+        let evidence = self.input.evidence;
         let peers =
             groups.iter().filter(|recent| recent.is_about_peer()).filter_map(|recent| recent.group.peer);
         let peers = peers.sorted().dedup().collect_vec();
         match peers[..] {
             [] => {}
-            [peer] => return Some(view.name_of(peer)),
+            [peer] => return Some(evidence.name_of(peer)),
             _ => return Some(format!("{} peers", peers.len())),
         }
         let worst = groups.iter().min_by_key(|recent| Reverse(recent.tally().worst))?;
@@ -139,7 +141,7 @@ impl<'a> JudgedLog<'a> {
     }
 
     fn is_recent(&self, at: Timestamp) -> bool {
-        time_between(at, self.input.view.at) <= MAX_LOG_EVENT_AGE
+        time_between(at, self.input.evidence.at) <= MAX_LOG_EVENT_AGE
     }
 
     fn has_leader(&self) -> bool {
@@ -151,15 +153,15 @@ impl<'a> JudgedLog<'a> {
 
     /// Returns whether the state now contradicts the lines.
     fn has_ended(&self, cause: Cause, group: &WarningGroup) -> bool {
-        let view = self.input.view;
+        let evidence = self.input.evidence;
         if cause == Cause::NoLeader && self.has_leader() {
             return true;
         }
         if cause == Cause::QuotaFull {
-            return view.has_responses() && !view.has_no_space();
+            return evidence.has_responses() && !evidence.has_no_space();
         }
         let is_peer_removed =
-            view.member_count() > 0 && group.peer.is_some_and(|id| view.member(id).is_none());
+            evidence.member_count() > 0 && group.peer.is_some_and(|id| evidence.member(id).is_none());
         if is_lost_peer(cause) && is_peer_removed {
             return true;
         }
@@ -181,7 +183,7 @@ impl<'a> JudgedLog<'a> {
 
     /// Returns whether a member has become healthy since the log was read.
     fn is_back(&self, id: MemberId) -> bool {
-        self.input.view.member(id).is_some_and(|m| m.state.is_healthy() && m.since > self.read_at)
+        self.input.evidence.member(id).is_some_and(|m| m.state.is_healthy() && m.since > self.read_at)
     }
 
     /// Returns the times in which the timeline explains lines of this cause.

@@ -96,7 +96,7 @@ impl JudgedLog<'_> {
 
     /// Returns whether this member is not healthy, or each line is about a peer with a problem.
     fn is_shown_by_polls(&self, groups: &[RecentGroup<'_>]) -> bool {
-        let mut peers = groups.iter().map(|recent| self.input.view.member(recent.group.peer?));
+        let mut peers = groups.iter().map(|recent| self.input.evidence.member(recent.group.peer?));
         !self.is_healthy() || peers.all(|peer| peer.is_some_and(|m| m.state.has_problem()))
     }
 
@@ -120,7 +120,7 @@ impl JudgedLog<'_> {
         });
         // Silence does not disprove a corruption.
         if time_between(extent.to, self.read_at) > NOW && cause != Cause::Corruption {
-            life.mark_absent(self.input.view.at);
+            life.mark_absent(self.input.evidence.at);
         }
         life
     }

@@ -54,7 +54,7 @@ fn mark_as_note(reading: &mut Reading, remark: Remark, from: Timestamp, to: Time
 pub(super) fn compare_with_past(reading: &mut Reading, samples: &SignalSamples<'_>) {
     let Some(min_growth) = comparable_from(reading) else { return };
     let now = reading.number();
-    let at = samples.view.at;
+    let at = samples.evidence.at;
     let periods = periods_of_process(samples);
     // A value that was higher before goes up and down, as with compactions or the time of the day.
     if was_higher(within(periods, RECENT, at), now) {

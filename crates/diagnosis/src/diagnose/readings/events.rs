@@ -71,11 +71,11 @@ pub(super) fn judge_events(
 }
 
 fn may_go_on(samples: &SignalSamples<'_>, last: &UnexplainedEvents<'_>) -> bool {
-    samples.signal.has_separate_events && last.may_go_on(samples.view.at)
+    samples.signal.has_separate_events && last.may_go_on(samples.evidence.at)
 }
 
 fn undated_severity(samples: &SignalSamples<'_>, events: &[UnexplainedEvents<'_>]) -> Option<Severity> {
-    let now = samples.view.at;
+    let now = samples.evidence.at;
     let limits = samples.signal.limits;
     let Some(severity) = limits.severity_of_one_value(count_within(events, RECENT, now).round()) else {
         // All events of a day may have been in its last hour.
@@ -86,7 +86,7 @@ fn undated_severity(samples: &SignalSamples<'_>, events: &[UnexplainedEvents<'_>
 }
 
 fn dated_problem(samples: &SignalSamples<'_>, events: &[UnexplainedEvents<'_>]) -> Option<SignalProblem> {
-    let now = samples.view.at;
+    let now = samples.evidence.at;
     let limits = samples.signal.limits;
     let last = events.last()?;
     let dated = events.iter().filter(|e| e.period.is_dated && time_between(e.period.to, now) <= RECENT);
@@ -167,7 +167,7 @@ fn count_within(events: &[UnexplainedEvents<'_>], span: Duration, now: Timestamp
 /// Returns the events of the last hour. An earlier burst counts with at most a third of the limit, so one
 /// more event does not bring its warning back.
 fn weigh(samples: &SignalSamples<'_>, events: &[UnexplainedEvents<'_>], life: &Life) -> f64 {
-    let now = samples.view.at;
+    let now = samples.evidence.at;
     // The value leaves out the events that may be older.
     let old = events
         .iter()

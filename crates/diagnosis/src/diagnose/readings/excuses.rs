@@ -120,15 +120,15 @@ fn stalled_seconds(period: &Period, limit: f64) -> f64 {
 
 /// Returns whether the signal says nothing about etcd now, whatever its value.
 pub(super) fn is_meaningless(samples: &SignalSamples<'_>) -> bool {
-    let SignalSamples { view, member, signal, .. } = *samples;
+    let SignalSamples { evidence, member, signal, .. } = *samples;
     match samples.subject {
         Subject::Peer(id) if signal.scope == Scope::Peer => {
-            let Some(peer) = view.member(*id) else { return true };
+            let Some(peer) = evidence.member(*id) else { return true };
             !member.state.is_responding() || !peer.state.is_responding()
         }
         // The time of a streamed list includes the waits for its client.
         Subject::Method(method) if signal.is_latency() => method.is_streamed_read(),
         // If etcd is embedded, the metrics of its process are those of a larger program.
-        _ => signal.is_of_whole_process() && view.installation().row().embedded_in.is_some(),
+        _ => signal.is_of_whole_process() && evidence.installation().row().embedded_in.is_some(),
     }
 }

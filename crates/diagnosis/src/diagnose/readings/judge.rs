@@ -112,7 +112,7 @@ fn judge_level(
     excuses: &Excuses<'_>,
 ) -> Option<Severity> {
     let limits = samples.signal.limits;
-    let at = samples.view.at;
+    let at = samples.evidence.at;
     let now = reading.number();
     if excuses.covers(samples, &Period::new(at, at, now)) {
         reading.judgement = Judgement::Excused;
@@ -215,7 +215,7 @@ fn proven_by_earlier_slow_requests(samples: &SignalSamples<'_>, excuses: &Excuse
     if samples.signal.cause != Some(Cause::SlowRequests) {
         return None;
     }
-    let recent = counted(within(samples.periods, 2 * NOW, samples.view.at), samples, excuses);
+    let recent = counted(within(samples.periods, 2 * NOW, samples.evidence.at), samples, excuses);
     let earlier = recent.iter().rfind(|period| period.sum >= MIN_EVENTS)?;
     samples.signal.limits.severity(earlier.max)
 }

@@ -27,7 +27,7 @@ const MAX_LENGTH_WITHOUT_REMARK: Duration = Duration::from_secs(NOW.as_secs() + 
 
 /// Everything that is known about one signal of one member.
 pub(super) struct SignalSamples<'a> {
-    pub(super) view: &'a ClusterEvidence,
+    pub(super) evidence: &'a ClusterEvidence,
     pub(super) history: &'a ClusterHistory,
     pub(super) member: &'a MemberView,
     pub(super) signal: &'static Signal,
@@ -50,7 +50,7 @@ impl<'a> SignalSamples<'a> {
             Some(id) => history.periods_of(id, signal.name, subject),
             None => &[],
         };
-        Self { view: evidence, history, member, signal, subject, periods, owner }
+        Self { evidence, history, member, signal, subject, periods, owner }
     }
 
     /// Returns the time that the value of now covers. etcd measures a round trip only every 30 s.
@@ -60,7 +60,7 @@ impl<'a> SignalSamples<'a> {
 
     /// Returns the times between the last scrapes.
     pub(super) fn scrapes(&self, span: Duration) -> &'a [Period] {
-        self.owner.map_or(&[], |id| self.history.scrape_window(self.view, id, span))
+        self.owner.map_or(&[], |id| self.history.scrape_window(self.evidence, id, span))
     }
 
     /// Returns the periods of the signal within [`Self::scrapes`].
@@ -69,7 +69,7 @@ impl<'a> SignalSamples<'a> {
     }
 
     pub(super) fn last_hour(&self) -> &'a [Period] {
-        within(self.periods, RECENT, self.view.at)
+        within(self.periods, RECENT, self.evidence.at)
     }
 
     /// Returns the whole life of the process as one period.
@@ -98,16 +98,16 @@ impl<'a> SignalSamples<'a> {
         let m = self.member;
         let is_answering =
             m.state.is_responding() || (m.state.can_be_measured() && m.metrics_at > Some(m.since));
-        is_answering && self.history.has_current_scrape(m, self.view.at)
+        is_answering && self.history.has_current_scrape(m, self.evidence.at)
     }
 }
 
 /// Returns `None` if the signal has no value, now and in the last hour.
 pub(super) fn measure(samples: &SignalSamples<'_>) -> Option<Reading> {
-    let SignalSamples { view, member, signal, .. } = *samples;
+    let SignalSamples { evidence, member, signal, .. } = *samples;
     let mut reading = Reading::new(signal, member, samples.subject.clone());
     match signal.measure {
-        Measure::Level(read) => set_level(&mut reading, read(view, member)),
+        Measure::Level(read) => set_level(&mut reading, read(evidence, member)),
         Measure::Poll(read) => {
             if member.state.is_responding() {
                 set_level(&mut reading, read(member));
@@ -124,7 +124,7 @@ pub(super) fn measure(samples: &SignalSamples<'_>) -> Option<Reading> {
             }
         }
         Measure::Rate(..) | Measure::Ratio(..) | Measure::Latency(..) | Measure::Events(..) => {
-            if samples.has_current_scrape() && !signal.is_frozen(view, samples.subject) {
+            if samples.has_current_scrape() && !signal.is_frozen(evidence, samples.subject) {
                 measure_counter(&mut reading, samples);
             }
         }
@@ -132,7 +132,7 @@ pub(super) fn measure(samples: &SignalSamples<'_>) -> Option<Reading> {
     reading.worst = worst(samples);
     // A command reads its host after its last view, so the history lacks that value.
     if reading.worst.is_none() && !reading.is_since_start {
-        reading.worst = reading.now.map(|now| (now, view.at));
+        reading.worst = reading.now.map(|now| (now, evidence.at));
     }
     reading.stall = stall(&reading, samples);
     if reading.now.is_none() && reading.worst.is_none() && reading.total.is_none() {
@@ -205,7 +205,9 @@ fn has_only_total(samples: &SignalSamples<'_>, whole_life: &Period) -> bool {
 /// Leaves out the events that may be older.
 fn events_of_last_hour(samples: &SignalSamples<'_>) -> f64 {
     let periods = samples.last_hour().iter();
-    increase(periods.filter(|period| period.is_dated || time_between(period.from, samples.view.at) <= RECENT))
+    increase(
+        periods.filter(|period| period.is_dated || time_between(period.from, samples.evidence.at) <= RECENT),
+    )
 }
 
 fn worst(samples: &SignalSamples<'_>) -> Option<(Quantity, Timestamp)> {
@@ -214,7 +216,7 @@ fn worst(samples: &SignalSamples<'_>) -> Option<(Quantity, Timestamp)> {
         return events_with_last_time(samples);
     }
     let past = samples.history.past_periods(samples.owner?, samples.signal.name, samples.subject);
-    let old = past.partition_point(|period| time_between(period.from, samples.view.at) > RECENT);
+    let old = past.partition_point(|period| time_between(period.from, samples.evidence.at) > RECENT);
     let periods = past[old..].iter().chain(own);
     match samples.signal.direction {
         Direction::HigherIsWorse => {
@@ -249,7 +251,7 @@ fn stall(reading: &Reading, samples: &SignalSamples<'_>) -> Option<Quantity> {
 
 /// etcd counts a call only when it ends. So the last finished calls are the only sign of a stall.
 fn highest_recent_latency(samples: &SignalSamples<'_>) -> Option<Quantity> {
-    if !samples.history.has_current_scrape(samples.member, samples.view.at) {
+    if !samples.history.has_current_scrape(samples.member, samples.evidence.at) {
         return None;
     }
     let last_finished = samples.window(2 * NOW).last();

@@ -45,7 +45,7 @@ pub(super) fn judge_stalls(reading: &mut Reading, samples: &SignalSamples<'_>, e
     let stall = if let Some(stall) = find_stall(&certain, samples) {
         reading.problem = Some(lasting_problem(samples, &certain, Severity::Warning));
         if stall.length() > NOW {
-            reading.remark = Some(Remark::Covers(time_between(stall.from, samples.view.at)));
+            reading.remark = Some(Remark::Covers(time_between(stall.from, samples.evidence.at)));
         }
         stall
     } else if let Some(stall) = find_stall(&unexcused, samples) {
@@ -67,7 +67,7 @@ fn doubt_about(period: &Period, samples: &SignalSamples<'_>, excuses: &Excuses<'
     if period.is_dated && period.length() <= MAX_CURRENT_LENGTH {
         return None;
     }
-    Some(Doubt::Age(time_between(period.from, samples.view.at)))
+    Some(Doubt::Age(time_between(period.from, samples.evidence.at)))
 }
 
 /// Returns the highest of the `slow` intervals that still counts, and is more than a hiccup.
@@ -85,6 +85,6 @@ fn find_stall<'a>(slow: &[&'a Period], samples: &SignalSamples<'_>) -> Option<&'
 }
 
 fn current_periods<'a>(samples: &SignalSamples<'a>) -> &'a [Period] {
-    let scraped_at = samples.scrapes(NOW).last().map_or(samples.view.at, |period| period.to);
+    let scraped_at = samples.scrapes(NOW).last().map_or(samples.evidence.at, |period| period.to);
     within(samples.periods, NOW, scraped_at)
 }

@@ -22,7 +22,7 @@ use super::space::quota::describe_free_pages;
 use crate::advice::change::{Change, harmless};
 use crate::advice::guide::WHO_WRITES;
 use crate::advice::next_step::{Means, NextStep};
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::{Pane, RuleId};
 use crate::model::keys::{KeyGroup, KeyLevel, Summable, WriteCounts, WriteReport, WriterName, share};
@@ -226,13 +226,13 @@ fn end_fight() -> NextStep {
     Change::new("configure one of the writers to ignore these fields").only_if("unless this is intended")
 }
 
-fn writers(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn writers(input: &RuleInput<'_>, found: &mut FindingCollector) {
     filled_by_writer(input, found);
     dominant_writer(input, found);
     writers_fight(input, found);
 }
 
-fn writers_fight(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn writers_fight(input: &RuleInput<'_>, found: &mut FindingCollector) {
     let Some(report) = input.current_writes() else { return };
     let fights = fights(report).unique_by(|(_, counts)| counts.rivals());
     for (key, counts) in fights.take(MAX_FIGHTS) {
@@ -251,7 +251,7 @@ fn fight_of<'a>(report: &'a WriteReport, culprit: &TopWriter<'_>) -> Option<&'a 
     if weight >= culprit.counts.weight() / 4 { own.first().copied() } else { None }
 }
 
-fn dominant_writer(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn dominant_writer(input: &RuleInput<'_>, found: &mut FindingCollector) {
     let Some(report) = input.current_writes() else { return };
     let mut tops = Vec::new();
     tops.extend(top_by_count(report));
@@ -290,9 +290,9 @@ fn top_by_bytes(report: &WriteReport) -> Option<(TopWriter<'_>, String)> {
     Some((top, part))
 }
 
-fn filled_by_writer(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn filled_by_writer(input: &RuleInput<'_>, found: &mut FindingCollector) {
     let kept = input.sources.kept_writes.or_else(|| input.current_sizes()?.kept_writes.as_ref());
-    if !input.view.has_no_space() || describe_free_pages(input).is_some() {
+    if !input.evidence.has_no_space() || describe_free_pages(input).is_some() {
         return;
     }
     let Some(report) = kept else { return };
@@ -315,13 +315,13 @@ const RESOURCE_NOTE: Bytes = Bytes(100 << 20);
 const RESOURCE_WARNING: Bytes = Bytes(1 << 30);
 const MIN_UNUSED_LEASES: u64 = 1_000;
 
-fn key_usage(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn key_usage(input: &RuleInput<'_>, found: &mut FindingCollector) {
     many_events(input, found);
     large_resource(input, found);
     leases_without_keys(input, found);
 }
 
-fn many_events(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn many_events(input: &RuleInput<'_>, found: &mut FindingCollector) {
     let mut parts = Vec::new();
     parts.extend(describe_event_writes(input));
     parts.extend(describe_event_data(input));
@@ -333,13 +333,13 @@ fn many_events(input: &Evidence<'_>, found: &mut FindingCollector) {
     found.add(Severity::Note, None, line, next);
 }
 
-fn describe_event_writes(input: &Evidence<'_>) -> Option<String> {
+fn describe_event_writes(input: &RuleInput<'_>) -> Option<String> {
     let report = input.current_writes()?;
     let (_, counts) = report.groups.iter().find(|(group, _)| is_resource(group, "events"))?;
     describe_share(report, counts.writes(), MAX_EVENT_SHARE)
 }
 
-fn describe_event_data(input: &Evidence<'_>) -> Option<String> {
+fn describe_event_data(input: &RuleInput<'_>) -> Option<String> {
     let sizes = input.current_sizes()?;
     let (_, events) = sizes.groups.iter().find(|(group, _)| is_resource(group, "events"))?;
     let size = events.all();
@@ -350,7 +350,7 @@ fn describe_event_data(input: &Evidence<'_>) -> Option<String> {
     None
 }
 
-fn large_resource(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn large_resource(input: &RuleInput<'_>, found: &mut FindingCollector) {
     let Some(sizes) = input.current_sizes() else { return };
     let large = sizes.groups.iter().filter(|(_, size)| size.live > RESOURCE_NOTE);
     for (resource, size) in large.filter_map(|(group, size)| Some((group.resource()?, size.live))) {
@@ -367,7 +367,7 @@ fn large_resource(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
 }
 
-fn leases_without_keys(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn leases_without_keys(input: &RuleInput<'_>, found: &mut FindingCollector) {
     let Some(sizes) = input.current_sizes().filter(|sizes| sizes.leases_without_keys >= MIN_UNUSED_LEASES)
     else {
         return;
@@ -386,8 +386,8 @@ fn leases_without_keys(input: &Evidence<'_>, found: &mut FindingCollector) {
 const MIN_RATE: f64 = 20.0;
 
 /// Returns the age of a measurement, such as ` (3 min ago)`. The user may have deleted keys since then.
-fn measured(input: &Evidence<'_>, at: Timestamp) -> String {
-    let old = time_between(at, input.view.at);
+fn measured(input: &RuleInput<'_>, at: Timestamp) -> String {
+    let old = time_between(at, input.evidence.at);
     if old < Duration::from_secs(60) { String::new() } else { format!(" ({} ago)", age(old)) }
 }
 

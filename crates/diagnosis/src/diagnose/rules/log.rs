@@ -8,7 +8,7 @@ use itertools::Itertools;
 use super::rule::{FindingCollector, Past, Rule, has_unhealthy_member, involved_members};
 use crate::advice::causes::CauseKind;
 use crate::advice::change::harmless;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::{Finding, FindingKind, Layer, MemberKey, Pane, RuleId};
 use crate::diagnose::log::{JudgedLog, RecentGroup};
@@ -32,7 +32,7 @@ pub const RULES: &[Rule] = &[Rule {
     ..Rule::DEFAULT
 }];
 
-fn warnings(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn warnings(input: &RuleInput<'_>, found: &mut FindingCollector) {
     for log in JudgedLog::all(input) {
         let known = log.recent_groups().into_iter().filter(|recent| recent.cause != Cause::Internal);
         for (cause, groups) in &known.sorted_by_key(|recent| recent.cause).chunk_by(|recent| recent.cause) {
@@ -41,7 +41,7 @@ fn warnings(input: &Evidence<'_>, found: &mut FindingCollector) {
         add_unknown(&log, found);
         add_unfinished_script(&log, found);
     }
-    found.join_common(input.view);
+    found.join_common(input.evidence);
 }
 
 fn add_cause(
@@ -146,13 +146,13 @@ fn explains(cause: &Finding, effect: &Finding, _: &ClusterView) -> bool {
 }
 
 /// A log that was read before the state of its member changed proves nothing.
-fn is_hidden(finding: &Finding, input: &Evidence<'_>) -> bool {
-    let members = involved_members(finding, input.view);
-    members.iter().any(|m| input.view.known_log(m).is_some_and(|log| log.read_at < m.since))
+fn is_hidden(finding: &Finding, input: &RuleInput<'_>) -> bool {
+    let members = involved_members(finding, input.evidence);
+    members.iter().any(|m| input.evidence.known_log(m).is_some_and(|log| log.read_at < m.since))
         || has_unhealthy_member(finding, input)
 }
 
-fn is_measured(finding: &Finding, input: &Evidence<'_>) -> bool {
-    let members = involved_members(finding, input.view);
-    members.iter().all(|m| finding.peers.contains(&MemberKey::of(m)) || input.view.log_of(m).is_some())
+fn is_measured(finding: &Finding, input: &RuleInput<'_>) -> bool {
+    let members = involved_members(finding, input.evidence);
+    members.iter().all(|m| finding.peers.contains(&MemberKey::of(m)) || input.evidence.log_of(m).is_some())
 }

@@ -3,7 +3,7 @@
 use itertools::Itertools;
 
 use crate::advice::next_step::{Means, NextStep};
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::measurement::Measurement;
 use crate::diagnose::finding::{
     Finding, FindingKind, Hazard, Layer, MemberKey, Onset, OutageRole, Pane, RuleId,
@@ -53,7 +53,7 @@ pub struct Rule {
     pub onset: Onset,
     /// Each finding shows their values and files, if the member of this host sets them.
     pub settings: &'static [&'static str],
-    pub(super) find: fn(&Evidence<'_>, &mut FindingCollector),
+    pub(super) find: fn(&RuleInput<'_>, &mut FindingCollector),
 
     // Each finding starts with these values. `find` can change them.
     pub(super) pane: Pane,
@@ -70,15 +70,15 @@ pub struct Rule {
     /// Whether its steps stay when another finding explains it.
     pub(crate) keeps_steps: bool,
     /// Whether a finding says only that something fails or is slow, and not why.
-    pub(crate) is_symptom: fn(&Finding, &Evidence<'_>) -> bool,
+    pub(crate) is_symptom: fn(&Finding, &RuleInput<'_>) -> bool,
     /// Whether its steps restart a member, and must wait for the repair of the given voters.
     /// Returns false if the finding may have caused their failure.
     pub(crate) has_restart_that_can_wait: fn(&Finding, &[&MemberView]) -> bool,
 
     /// Whether a worse problem or planned work keeps the rule from finding a problem again.
-    pub is_hidden: fn(&Finding, &Evidence<'_>) -> bool,
+    pub is_hidden: fn(&Finding, &RuleInput<'_>) -> bool,
     /// Whether its source can be read. A problem ends only if it is measured, and not hidden.
-    pub is_measured: fn(&Finding, &Evidence<'_>) -> bool,
+    pub is_measured: fn(&Finding, &RuleInput<'_>) -> bool,
 
     /// Whether the timeline already shows it as a change of members, verdict or alarms.
     pub(crate) has_own_event: bool,
@@ -112,7 +112,7 @@ impl Rule {
         hazard: None,
     };
 
-    pub fn run(&'static self, input: &Evidence<'_>) -> Vec<Finding> {
+    pub fn run(&'static self, input: &RuleInput<'_>) -> Vec<Finding> {
         let mut found = FindingCollector { rule: self, list: Vec::new() };
         (self.find)(input, &mut found);
         found.list
@@ -223,8 +223,8 @@ pub fn involved_members<'a>(finding: &Finding, view: &'a ClusterView) -> Vec<&'a
 }
 
 /// Most problems cannot be seen on a member that is unhealthy.
-pub fn has_unhealthy_member(finding: &Finding, input: &Evidence<'_>) -> bool {
-    let members = involved_members(finding, input.view);
+pub fn has_unhealthy_member(finding: &Finding, input: &RuleInput<'_>) -> bool {
+    let members = involved_members(finding, input.evidence);
     members.iter().any(|m| !m.state.is_healthy() && m.state != MemberState::OutOfReach)
 }
 

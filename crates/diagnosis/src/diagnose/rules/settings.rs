@@ -16,7 +16,7 @@ use super::rule::{FindingCollector, Past, Rule};
 use crate::advice::change::{Change, harmless};
 use crate::advice::guide::ROLLING_RESTART;
 use crate::advice::reconfigure::restart;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::{Finding, Hazard, MemberKey, Onset, RuleId};
 use crate::model::host::settings::IgnoreReason;
 use crate::model::host::settings::table::{FileKey, file_key};
@@ -132,7 +132,7 @@ fn describe_key(name: &'static str) -> String {
     format!("{key}{form} under {section}")
 }
 
-fn unused(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn unused(input: &RuleInput<'_>, found: &mut FindingCollector) {
     for m in configured_members(input) {
         for group in m.settings.ignored.chunk_by(|a, b| a.0 == b.0) {
             let names = group.iter().map(|(_, name)| *name).collect_vec();
@@ -175,7 +175,7 @@ fn unused(input: &Evidence<'_>, found: &mut FindingCollector) {
             pending(&m, found);
         }
     }
-    found.join_common(input.view);
+    found.join_common(input.evidence);
 }
 
 fn pending(m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
@@ -211,10 +211,10 @@ fn pending(m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
     }
 }
 
-fn unfit(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn unfit(input: &RuleInput<'_>, found: &mut FindingCollector) {
     for m in configured_members(input) {
         if let Some((quota, disk)) =
-            m.quota().zip(input.view.data_disk(m.row)).filter(|(quota, disk)| *quota > disk.size)
+            m.quota().zip(input.evidence.data_disk(m.row)).filter(|(quota, disk)| *quota > disk.size)
         {
             let line = sentence!(
                 "the quota of {} ({quota}) is larger than its disk ({})",
@@ -222,11 +222,11 @@ fn unfit(input: &Evidence<'_>, found: &mut FindingCollector) {
                 disk.size.to_string()
             );
             let next =
-                input.view.quota_advice(Change::new("enlarge the disk, or lower the quota").measured());
+                input.evidence.quota_advice(Change::new("enlarge the disk, or lower the quota").measured());
             m.add(found, Severity::Note, &["quota-backend-bytes"], line, next);
         }
         if !m.row.name.is_empty()
-            && input.view.members.iter().filter(|other| other.name == m.row.name).count() > 1
+            && input.evidence.members.iter().filter(|other| other.name == m.row.name).count() > 1
         {
             let next = Change::new(
                 "give each member its own name, and restart one at a time, but keep their data directories",
@@ -237,5 +237,5 @@ fn unfit(input: &Evidence<'_>, found: &mut FindingCollector) {
             m.add(found, Severity::Note, &["name"], line, next);
         }
     }
-    found.join_common(input.view);
+    found.join_common(input.evidence);
 }

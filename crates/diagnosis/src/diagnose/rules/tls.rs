@@ -16,7 +16,7 @@ use jiff::Timestamp;
 use super::rule::{FindingCollector, Past, Rule};
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::NextStep;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::{Finding, FindingKind, Hazard, MemberKey, Pane, RuleId};
 use crate::model::host::local_etcd::CertificateRole;
@@ -86,8 +86,8 @@ impl Expiry {
 }
 
 /// Returns `None` if the certificate is valid for long enough.
-fn expiry(input: &Evidence<'_>, not_before: Option<Timestamp>, not_after: Timestamp) -> Option<Expiry> {
-    if not_after <= input.view.at {
+fn expiry(input: &RuleInput<'_>, not_before: Option<Timestamp>, not_after: Timestamp) -> Option<Expiry> {
+    if not_after <= input.evidence.at {
         return Some(Expiry {
             severity: Severity::Critical,
             words: format!("expired on {}", not_after.strftime("%F")).into(),
@@ -95,7 +95,7 @@ fn expiry(input: &Evidence<'_>, not_before: Option<Timestamp>, not_after: Timest
             time_left: Measurement::new(0.0, 0.0, Unit::AgeSeconds).lower_is_worse(),
         });
     }
-    let left = time_between(input.view.at, not_after);
+    let left = time_between(input.evidence.at, not_after);
     let life = not_before.map_or(Duration::MAX, |start| time_between(start, not_after));
     let critical_limit = WEEK.min(life / 10);
     let warning_limit = expiry_warning_time(life);
@@ -116,32 +116,32 @@ fn expiry(input: &Evidence<'_>, not_before: Option<Timestamp>, not_after: Timest
 }
 
 /// Returns whether the server certificates of all members expire, with the same severity.
-fn is_expiry_common(input: &Evidence<'_>) -> bool {
-    let mut severities = input.view.members.iter().filter(|m| m.listed).map(|m| {
+fn is_expiry_common(input: &RuleInput<'_>) -> bool {
+    let mut severities = input.evidence.members.iter().filter(|m| m.listed).map(|m| {
         let certificate = m.certificate.as_ref()?;
         Some(expiry(input, Some(certificate.not_before), certificate.not_after)?.severity)
     });
-    input.view.member_count() > 1 && matches!(severities.all_equal_value(), Ok(Some(_)))
+    input.evidence.member_count() > 1 && matches!(severities.all_equal_value(), Ok(Some(_)))
 }
 
-fn certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn certificates(input: &RuleInput<'_>, found: &mut FindingCollector) {
     certificate_files(input, found);
     server_certificates(input, found);
     authorities(input, found);
     own_certificate(input, found);
-    found.join_common(input.view);
+    found.join_common(input.evidence);
 }
 
-fn server_certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
-    for m in &input.view.members {
+fn server_certificates(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    for m in &input.evidence.members {
         let Some(certificate) = &m.certificate else { continue };
         let Some(end) = expiry(input, Some(certificate.not_before), certificate.not_after) else {
             continue;
         };
         let (installation, host) = if is_expiry_common(input) {
-            (input.view.installation(), "one member at a time".into())
+            (input.evidence.installation(), "one member at a time".into())
         } else {
-            (input.view.installation_of(m), Sentence::from(m))
+            (input.evidence.installation_of(m), Sentence::from(m))
         };
         let next = installation
             .renewal_advice()
@@ -155,11 +155,11 @@ fn server_certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
 }
 
 /// Open connections outlive it, so only the next job notices its end.
-fn own_certificate(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let all = input.view.responding().filter_map(|m| m.certificate.as_ref()?.of_client.as_ref());
+fn own_certificate(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let all = input.evidence.responding().filter_map(|m| m.certificate.as_ref()?.of_client.as_ref());
     // After a renewal, the connections get the new file one after the other.
     let Some(own) = all.max_by_key(|own| own.not_after) else { return };
-    let mut files = input.view.local_etcd.iter().flat_map(|etcd| &etcd.certificates);
+    let mut files = input.evidence.local_etcd.iter().flat_map(|etcd| &etcd.certificates);
     if files.any(|file| file.path == own.path) {
         return;
     }
@@ -172,14 +172,14 @@ fn own_certificate(input: &Evidence<'_>, found: &mut FindingCollector) {
     f.add_evidence(format!("valid until {}", own.not_after));
 }
 
-fn authorities(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let of_servers = input.view.members.iter().filter_map(|m| m.certificate.as_ref()?.authority.as_ref());
-    let of_peers = input.view.local_etcd.as_ref().and_then(|etcd| etcd.peering.authority.as_ref());
+fn authorities(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let of_servers = input.evidence.members.iter().filter_map(|m| m.certificate.as_ref()?.authority.as_ref());
+    let of_peers = input.evidence.local_etcd.as_ref().and_then(|etcd| etcd.peering.authority.as_ref());
     for authority in of_servers.chain(of_peers).unique() {
         let Some(end) = expiry(input, None, authority.not_after) else { continue };
         let name = format!("the CA certificate {}", authority.subject);
-        let has_expired = authority.not_after <= input.view.at;
-        let replace = replace_authority(&input.view.installation(), has_expired);
+        let has_expired = authority.not_after <= input.evidence.at;
+        let replace = replace_authority(&input.evidence.installation(), has_expired);
         let next = if of_peers == Some(authority) { replace.measured() } else { after_comparison(replace) };
         let f = end.report(found, None, name.into(), next);
         f.key.subject = Some(authority.subject.to_string());
@@ -188,7 +188,7 @@ fn authorities(input: &Evidence<'_>, found: &mut FindingCollector) {
             f.kind = FindingKind::ExpiredAuthority;
             f.cause = Some(Cause::PeerCertificateInvalid);
         }
-        for m in &input.view.members {
+        for m in &input.evidence.members {
             if let Some(certificate) = &m.certificate
                 && certificate.authority.as_ref() == Some(authority)
             {
@@ -224,8 +224,8 @@ fn after_comparison(replace: Change) -> NextStep {
         .then(replace.continue_only_if("the CA of the members ends at the same time"))
 }
 
-fn handshakes(input: &Evidence<'_>, found: &mut FindingCollector) {
-    for m in input.view.responding() {
+fn handshakes(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    for m in input.evidence.responding() {
         let Some(error) = &m.handshake_error else { continue };
         // The certificate of etcdtop can be the wrong one too.
         let mut show = harmless!("show its certificate");
@@ -240,12 +240,12 @@ fn handshakes(input: &Evidence<'_>, found: &mut FindingCollector) {
             .then(Change::new("put back or renew its certificate").only_if("if it is wrong or missing"));
         found.add(Severity::Critical, m.id, sentence!("new connections to {} fail: {error}", m), next);
     }
-    found.join_common(input.view);
+    found.join_common(input.evidence);
 }
 
-fn certificate_files(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let Some(etcd) = input.view.local_etcd.as_deref() else { return };
-    let row = input.view.row_of(etcd);
+fn certificate_files(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let Some(etcd) = input.evidence.local_etcd.as_deref() else { return };
+    let row = input.evidence.row_of(etcd);
     for file in etcd.certificates.iter().unique_by(|file| &file.path) {
         let user = match file.role {
             // A handshake that has succeeded shows the certificate that is in use.

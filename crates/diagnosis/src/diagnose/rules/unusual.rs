@@ -22,7 +22,7 @@ use super::local::restarts::add_last_errors;
 use super::rule::{FindingCollector, Past, Rule};
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::{Action, NextStep};
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::life::LifeStage;
 use crate::diagnose::finding::measurement::Measurement;
 use crate::diagnose::finding::{Finding, FindingKind, Layer, MemberKey, Onset, Pane, RuleId};
@@ -48,7 +48,7 @@ pub const RULES: &[Rule] = &[Rule {
 
 const MAX_CALLS: usize = 3;
 
-fn unusual_signals(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn unusual_signals(input: &RuleInput<'_>, found: &mut FindingCollector) {
     for readings in input.signals.chunk_by(|a, b| a.signal.name == b.signal.name) {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for reading in readings {
@@ -102,10 +102,10 @@ struct Blame {
 
 impl Blame {
     /// The readings have the same signal, and the highest is first.
-    fn new(input: &Evidence<'_>, readings: &[&Reading]) -> Self {
+    fn new(input: &RuleInput<'_>, readings: &[&Reading]) -> Self {
         let worst = readings[0];
         if peer_of(worst).is_some() {
-            return Self::from_links(input.view, &with_other_high_links(input, readings));
+            return Self::from_links(input.evidence, &with_other_high_links(input, readings));
         }
         let members = readings.iter().map(|r| r.member.clone()).unique().collect_vec();
         Self {
@@ -152,7 +152,7 @@ impl Blame {
 }
 
 /// The members measure their links at different times. So the first link with a warning is not the only slow one.
-fn with_other_high_links<'a>(input: &Evidence<'a>, links: &[&'a Reading]) -> Vec<&'a Reading> {
+fn with_other_high_links<'a>(input: &RuleInput<'a>, links: &[&'a Reading]) -> Vec<&'a Reading> {
     let signal = links[0].signal;
     let mut all = links.to_vec();
     if !signal.is_of_link() && links[0].severity().is_some() {
@@ -166,23 +166,23 @@ fn with_other_high_links<'a>(input: &Evidence<'a>, links: &[&'a Reading]) -> Vec
 }
 
 /// The readings of `group` have the same signal and severity, and the highest is first.
-fn add(input: &Evidence<'_>, group: &[(&Reading, &SignalProblem)], found: &mut FindingCollector) {
-    let view = input.view;
+fn add(input: &RuleInput<'_>, group: &[(&Reading, &SignalProblem)], found: &mut FindingCollector) {
+    let evidence = input.evidence;
     let Some(&(worst, problem)) = group.first() else { return };
     let signal = worst.signal;
     let severity = problem.severity;
     let is_problem = severity > Severity::Note;
     let readings = group.iter().map(|(reading, _)| *reading).collect_vec();
     let blame = Blame::new(input, &readings);
-    let Some(first) = blame.members[0].find(view) else { return };
+    let Some(first) = blame.members[0].find(evidence) else { return };
 
-    let mut line = worst.statement(view, &blame.subject, blame.place(view, signal));
-    let mut next = worst.next_step(view);
+    let mut line = worst.statement(evidence, &blame.subject, blame.place(evidence, signal));
+    let mut next = worst.next_step(evidence);
     if worst.is_in_doubt() {
         next = harmless!("watch whether it comes back").by_etcdtop("diagnose --for 60s");
     }
     let is_slow_disk = is_problem && signal.layer == Layer::Disk && signal.can_delay;
-    if is_slow_disk && first.id == view.leader && view.voter_count() > 1 {
+    if is_slow_disk && first.id == evidence.leader && evidence.voter_count() > 1 {
         if blame.members.len() == 1 {
             line = line.with_detail("; ", "it is the leader");
         }
@@ -215,11 +215,11 @@ fn add(input: &Evidence<'_>, group: &[(&Reading, &SignalProblem)], found: &mut F
         add_last_errors(&log, f);
     }
     if readings.len() > 1 {
-        f.evidence = readings.iter().map(|r| r.describe_with_member(view)).collect();
+        f.evidence = readings.iter().map(|r| r.describe_with_member(evidence)).collect();
     }
     f.add_evidence(format!("{}: {}", signal.source, signal.describe_limits()));
     if is_slow_disk && let Some(count) = count_slow_followers(input) {
-        f.add_effect_of_slow_followers(view, count);
+        f.add_effect_of_slow_followers(evidence, count);
     }
     if is_high(worst, severity) && matches!(signal.layer, Layer::Cpu | Layer::Load) {
         add_busiest_calls(input, f);
@@ -227,11 +227,11 @@ fn add(input: &Evidence<'_>, group: &[(&Reading, &SignalProblem)], found: &mut F
 }
 
 /// Returns `None` unless only followers have a slow disk.
-fn count_slow_followers(input: &Evidence<'_>) -> Option<usize> {
+fn count_slow_followers(input: &RuleInput<'_>) -> Option<usize> {
     let is_slow =
         |m: &&MemberView| disk_readings(input, m).iter().any(|r| r.severity() > Some(Severity::Note));
-    let slow = input.view.voters().filter(|m| m.state.is_healthy()).filter(is_slow).collect_vec();
-    let leader = input.view.leader?;
+    let slow = input.evidence.voters().filter(|m| m.state.is_healthy()).filter(is_slow).collect_vec();
+    let leader = input.evidence.leader?;
     if slow.is_empty() || slow.iter().any(|m| m.id == Some(leader)) {
         return None;
     }
@@ -252,14 +252,14 @@ fn max_explained_severity(reading: &Reading, severity: Severity) -> Option<Sever
 }
 
 /// Adds the times and the peak. The member with the highest peak may not be the worst one now.
-fn add_past(input: &Evidence<'_>, group: &[(&Reading, &SignalProblem)], finding: &mut Finding) {
+fn add_past(input: &RuleInput<'_>, group: &[(&Reading, &SignalProblem)], finding: &mut Finding) {
     let peaks = group.iter().filter_map(|(reading, problem)| Some((*reading, problem.peak?)));
     let (readings, peaks): (Vec<_>, Vec<_>) =
         peaks.sorted_by(|a, b| b.1.number.total_cmp(&a.1.number)).unzip();
     let Some((highest, peak)) = readings.first().zip(peaks.first()) else { return };
     let blame = Blame::new(input, &readings);
     finding.past_statement = highest.past_statement(*peak, &blame.subject);
-    if let Some(place) = blame.place(input.view, highest.signal) {
+    if let Some(place) = blame.place(input.evidence, highest.signal) {
         finding.past_statement.push(Part::Place(place));
     }
     if let Some(measurement) = &mut finding.measurement {
@@ -274,14 +274,14 @@ fn is_common_end(readings: &[&Reading], key: &MemberKey) -> bool {
     readings.iter().all(|r| r.member == *key || peer_of(r).as_ref() == Some(key))
 }
 
-fn add_busiest_calls(input: &Evidence<'_>, finding: &mut Finding) {
+fn add_busiest_calls(input: &RuleInput<'_>, finding: &mut Finding) {
     let calls = input
         .signals
         .iter()
         .filter(|r| r.signal.name == names::CALLS && r.member == finding.members[0] && r.number() >= 1.0);
     let busiest = calls
         .k_largest_by(MAX_CALLS, |a, b| a.number().total_cmp(&b.number()))
-        .map(|r| r.describe(input.view))
+        .map(|r| r.describe(input.evidence))
         .join(", ");
     if !busiest.is_empty() {
         finding.observations.push(sentence!("busiest calls: {busiest}"));
@@ -300,13 +300,13 @@ fn move_leader(signal: &Signal, to: &MemberView) -> NextStep {
 }
 
 /// A move of the leader to another slow disk would cost an election and not help.
-fn faster_voter<'a>(input: &Evidence<'a>) -> Option<&'a MemberView> {
-    let others = input.view.voters().filter(|m| m.state.is_healthy() && m.id != input.view.leader);
+fn faster_voter<'a>(input: &RuleInput<'a>) -> Option<&'a MemberView> {
+    let others = input.evidence.voters().filter(|m| m.state.is_healthy() && m.id != input.evidence.leader);
     let good = others.filter(|m| has_good_disk(&disk_readings(input, m)));
     good.min_by_key(|m| disk_readings(input, m).into_iter().filter_map(Reading::severity).max())
 }
 
-fn disk_readings<'a>(input: &Evidence<'a>, m: &MemberView) -> Vec<&'a Reading> {
+fn disk_readings<'a>(input: &RuleInput<'a>, m: &MemberView) -> Vec<&'a Reading> {
     input.signals.iter().filter(|r| r.signal.layer == Layer::Disk && r.member == MemberKey::of(m)).collect()
 }
 
@@ -318,13 +318,13 @@ fn has_good_disk(readings: &[&Reading]) -> bool {
 }
 
 /// Returns the readings that can show the end of a finding.
-fn own_readings<'a>(finding: &Finding, input: &Evidence<'a>) -> Vec<&'a Reading> {
+fn own_readings<'a>(finding: &Finding, input: &RuleInput<'a>) -> Vec<&'a Reading> {
     let Some((name, subject)) = &finding.signal else { return Vec::new() };
     let ends = finding.members.iter().chain(&finding.peers).collect_vec();
     let readings = input.signals.iter().filter(|reading| {
         let is_same_subject = match &reading.subject {
             Subject::Peer(id) => ends.contains(&&MemberKey::Id(*id)),
-            _ => reading.subject_label(input.view) == *subject,
+            _ => reading.subject_label(input.evidence) == *subject,
         };
         reading.signal.name == *name && is_same_subject
     });
@@ -336,7 +336,7 @@ fn own_readings<'a>(finding: &Finding, input: &Evidence<'a>) -> Vec<&'a Reading>
     own
 }
 
-fn is_hidden(finding: &Finding, input: &Evidence<'_>) -> bool {
+fn is_hidden(finding: &Finding, input: &RuleInput<'_>) -> bool {
     let own = own_readings(finding, input);
     own.iter().any(|r| r.judgement == Judgement::Excused)
         || is_measured(finding, input) && own.iter().any(|r| is_still_high(r, finding.severity))
@@ -360,17 +360,17 @@ fn is_still_high(reading: &Reading, severity: Severity) -> bool {
     signal.limits.severity(reading.number()) >= Some(least)
 }
 
-fn is_measured(finding: &Finding, input: &Evidence<'_>) -> bool {
+fn is_measured(finding: &Finding, input: &RuleInput<'_>) -> bool {
     let own = own_readings(finding, input);
     !own.is_empty() && own.iter().all(|r| r.judgement != Judgement::Unknown && !may_be_stalled(r, input))
 }
 
 /// etcd counts a call when it ends, so a disk that has stopped shows no slow call.
-fn may_be_stalled(reading: &Reading, input: &Evidence<'_>) -> bool {
+fn may_be_stalled(reading: &Reading, input: &RuleInput<'_>) -> bool {
     if !reading.signal.is_latency() {
         return false;
     }
-    let Some(m) = reading.member.find(input.view) else { return false };
+    let Some(m) = reading.member.find(input.evidence) else { return false };
     if !m.state.is_healthy() {
         return true;
     }

@@ -10,7 +10,7 @@ use itertools::Itertools;
 use super::rule::{FindingCollector, Past, Rule};
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::{Action, Means, NextStep};
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::{FindingKind, Pane, RuleId};
 use crate::model::cluster::hashes::HashCheck;
 use crate::model::cluster::upgrade::{describe_order, members_below, release_of};
@@ -49,13 +49,13 @@ pub const RULES: &[Rule] = &[
 /// The rollback of an upgrade shows the same versions.
 const IS_UPGRADE: &str = "unless this is a rollback";
 
-fn versions_differ(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let versions = input.view.versions();
+fn versions_differ(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let versions = input.evidence.versions();
     if versions.len() > 1 {
         let line = sentence!("members run different versions").with_detail(": ", versions.iter().join(", "));
         let next = match downgrade_target(input) {
             Some(_) => Change::new("finish or cancel the downgrade").measured(),
-            None => next_upgrade_step(input.view)
+            None => next_upgrade_step(input.evidence)
                 .unwrap_or_else(|| Change::new("finish the upgrade").only_if(IS_UPGRADE)),
         };
         let f = found.add(Severity::Warning, None, line, next);
@@ -82,13 +82,13 @@ fn next_upgrade_step(view: &ClusterView) -> Option<NextStep> {
     Some(step.then(harmless!("keep this order: {}", describe_order(view, &left))))
 }
 
-fn version_of_each(input: &Evidence<'_>) -> impl Iterator<Item = Sentence> {
-    let members = input.view.members.iter();
+fn version_of_each(input: &RuleInput<'_>) -> impl Iterator<Item = Sentence> {
+    let members = input.evidence.members.iter();
     members.filter_map(|m| Some(sentence!("{}: {}", m, &m.status.as_ref()?.version)))
 }
 
-fn version_known_bad(input: &Evidence<'_>, found: &mut FindingCollector) {
-    for version in &input.view.versions() {
+fn version_known_bad(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    for version in &input.evidence.versions() {
         let Some(release) = Release::parse(version.raw()) else { continue };
         let Some(defect) = defects_of(release).find(|d| d.condition == DefectCondition::AlwaysDataLoss)
         else {
@@ -109,12 +109,12 @@ fn version_known_bad(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
 }
 
-fn downgrade_target(input: &Evidence<'_>) -> Option<String> {
-    let mut members = input.view.members.iter();
+fn downgrade_target(input: &RuleInput<'_>) -> Option<String> {
+    let mut members = input.evidence.members.iter();
     members.find_map(|m| m.status.as_ref()?.downgrade_target.as_ref().map(ToString::to_string))
 }
 
-fn downgrade(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn downgrade(input: &RuleInput<'_>, found: &mut FindingCollector) {
     if let Some(target) = downgrade_target(input) {
         let line = format!("a downgrade to {target} is in progress");
         let next = Change::new("finish the downgrade, one member at a time")

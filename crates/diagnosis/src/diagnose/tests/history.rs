@@ -300,36 +300,40 @@ fn old_unverified_and_missing_snapshots_are_findings() {
 
 #[test]
 fn different_data_is_critical_and_names_the_member() {
-    let (view, history) = history_of(0, 1, |_, _| {});
+    let (evidence, history) = history_of(0, 1, |_, _| {});
     let answer = |i: usize, hash| MemberHash {
-        member: view.members[i].id.unwrap(),
-        name: view.members[i].label(),
+        member: evidence.members[i].id.unwrap(),
+        name: evidence.members[i].label(),
         hash: Some(hash),
         compact_revision: Some(Revision(3)),
         problem: None,
     };
-    let check = |view: &ClusterEvidence, hashes: [u32; 3]| {
+    let check = |evidence: &ClusterEvidence, hashes: [u32; 3]| {
         let answers = hashes.into_iter().enumerate().map(|(i, hash)| answer(i, hash)).collect();
         let hashes = HashCheck { revision: Revision(9), at: test_time(), answers };
-        findings_after(view, &history, Sources { hashes: Some(&hashes), ..Sources::default() })
+        findings_after(evidence, &history, Sources { hashes: Some(&hashes), ..Sources::default() })
     };
-    assert_eq!(check(&view, [7, 7, 7]), []);
-    let found = check(&view, [7, 8, 7]);
+    assert_eq!(check(&evidence, [7, 7, 7]), []);
+    let found = check(&evidence, [7, 8, 7]);
     assert_eq!(severities(&found, "data_differs"), [Severity::Critical]);
-    assert_eq!((found[0].key.member, found[0].all_evidence().len()), (view.members[1].id, 4), "{found:#?}");
+    assert_eq!(
+        (found[0].key.member, found[0].all_evidence().len()),
+        (evidence.members[1].id, 4),
+        "{found:#?}"
+    );
     assert!(found[0].line().contains("m2"), "{found:#?}");
-    let mut corrupt = view.clone();
-    corrupt.alarms.push(Alarm { member: view.members[1].id.unwrap(), kind: AlarmKind::Corrupt });
+    let mut corrupt = evidence.clone();
+    corrupt.alarms.push(Alarm { member: evidence.members[1].id.unwrap(), kind: AlarmKind::Corrupt });
     let advises_disarm = |revision, seconds, hashes| {
-        let mut view = with_time(corrupt.clone(), at(seconds));
-        view.revision = Some(Revision(revision));
-        check(&view, hashes).iter().any(|f| f.next.action() == Some(&Action::Disarm))
+        let mut evidence = with_time(corrupt.clone(), at(seconds));
+        evidence.revision = Some(Revision(revision));
+        check(&evidence, hashes).iter().any(|f| f.next.action() == Some(&Action::Disarm))
     };
     assert!(advises_disarm(9, 1, [7, 7, 7]) && !advises_disarm(9, 1, [7, 8, 7]));
     assert!(!advises_disarm(10, 1, [7, 7, 7]) && !advises_disarm(9, 600, [7, 7, 7]), "the check is old");
     // The finding disappears only if the member with different data is replaced.
     for (replaced, expected) in [(1, vec![]), (2, vec![Severity::Critical])] {
-        let mut later = view.clone();
+        let mut later = evidence.clone();
         later.members[replaced].id = Some(crate::model::MemberId(77));
         assert_eq!(severities(&check(&later, [7, 8, 7]), "data_differs"), expected, "replaced: {replaced}");
     }

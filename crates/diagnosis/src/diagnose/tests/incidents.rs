@@ -362,16 +362,16 @@ fn side_without_a_quorum_is_the_one_to_restore() {
 
 #[test]
 fn quorum_that_needs_an_unstarted_voter_cannot_return_by_itself() {
-    let has_finding = |view: &ClusterEvidence| {
-        diagnosed(view)
+    let has_finding = |evidence: &ClusterEvidence| {
+        diagnosed(evidence)
             .iter()
             .any(|f| f.key.rule == RuleId::QuorumRecovery && f.line().member_names() == ["m2"])
     };
-    let mut view = with_state(leaderless(1), 1, MemberState::Unstarted, "");
-    assert!(!has_finding(&view), "the third voter can return");
-    view.members.pop();
-    assert!(has_finding(&view));
-    let found = diagnosed(&view);
+    let mut evidence = with_state(leaderless(1), 1, MemberState::Unstarted, "");
+    assert!(!has_finding(&evidence), "the third voter can return");
+    evidence.members.pop();
+    assert!(has_finding(&evidence));
+    let found = diagnosed(&evidence);
     let recovery = found.iter().find(|f| f.key.rule == RuleId::QuorumRecovery).unwrap();
     assert!(found[0].next.steps().ends_with(recovery.next.steps()), "{}", found[0].next);
 }

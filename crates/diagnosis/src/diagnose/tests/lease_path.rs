@@ -48,9 +48,9 @@ fn only_the_member_with_the_problem_is_marked() {
 fn problem_ends_with_a_fast_call_and_not_with_an_unknown_one() {
     for bad_call in [None, Some(400)] {
         let mut diagnoser = Diagnoser::default();
-        let mut follow = |second, mut view: ClusterEvidence| {
-            view.at = at(second);
-            let findings = diagnoser.follow(&view, &Sources::default()).findings;
+        let mut follow = |second, mut evidence: ClusterEvidence| {
+            evidence.at = at(second);
+            let findings = diagnoser.follow(&evidence, &Sources::default()).findings;
             findings.iter().filter(|f| f.is_problem()).map(|f| f.life.is_lasting()).collect_vec()
         };
         assert_eq!(follow(0, called(&[Some(0), bad_call, Some(1)])), [true]);

@@ -14,8 +14,8 @@ const DIAGNOSE: &str = "etcdtop diagnose";
 const FIREWALL: &str = "nft list ruleset; iptables-save";
 
 #[track_caller]
-fn steps_of(view: &ClusterEvidence, rule: RuleId) -> NextStep {
-    let found = diagnosed(view);
+fn steps_of(evidence: &ClusterEvidence, rule: RuleId) -> NextStep {
+    let found = diagnosed(evidence);
     let finding = found.iter().flat_map(Finding::parts).find(|f| f.key.rule == rule);
     finding.unwrap_or_else(|| panic!("{found:#?}")).next.clone()
 }

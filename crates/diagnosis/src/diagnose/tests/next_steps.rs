@@ -7,7 +7,7 @@ use strum::IntoEnumIterator;
 use crate::advice::guide::ROLLING_RESTART;
 use crate::advice::installation::word_check::assert_fit;
 use crate::advice::next_step::{Instruction, Reader};
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::rules::all_rules;
 use crate::diagnose::{Diagnoser, Finding, Input, Purpose, Sources};
@@ -27,8 +27,8 @@ pub(super) fn findings_after(
     let diagnosis = diagnoser.observe(&Input { sources, ..input });
     assert_clear_steps(&diagnosis.findings);
     if evidence.connection.pods.is_none() {
-        let input = Evidence {
-            view: evidence,
+        let input = RuleInput {
+            evidence,
             history: &diagnoser.history,
             timeline: &diagnosis.timeline,
             sources: &sources,
@@ -59,12 +59,12 @@ fn assert_restart_follows_setting(finding: &Finding) {
     }
 }
 
-fn repeat_for_each_kind(input: &Evidence<'_>, findings: &[Finding]) {
+fn repeat_for_each_kind(input: &RuleInput<'_>, findings: &[Finding]) {
     let ids: Vec<_> = findings.iter().flat_map(Finding::parts).map(|f| f.key.rule).collect();
     for rule in all_rules().filter(|rule| ids.contains(&rule.id)) {
         assert_fit(InstallationKind::iter().flat_map(|kind| {
-            let view = with_kind(input.view.clone(), kind);
-            rule.run(&Evidence { view: &view, ..*input }).into_iter().map(move |f| (kind, print(&f)))
+            let view = with_kind(input.evidence.clone(), kind);
+            rule.run(&RuleInput { evidence: &view, ..*input }).into_iter().map(move |f| (kind, print(&f)))
         }));
     }
 }

@@ -214,9 +214,9 @@ fn address_that_a_distribution_chooses_must_be_the_listed_one() {
         ["initial-advertise-peer-urls", "listen-peer-urls"].map(|name| (name, "https://10.0.0.7:2380"));
     for (kind, count, severity) in [(K3s, 3, Warning), (Rke2, 1, Warning), (K0s, 3, Warning), (K0s, 1, Note)]
     {
-        let install = |view: &mut ClusterEvidence, _: &mut SettingsReport| {
-            view.connection.installation = kind;
-            view.members.truncate(count);
+        let install = |evidence: &mut ClusterEvidence, _: &mut SettingsReport| {
+            evidence.connection.installation = kind;
+            evidence.members.truncate(count);
         };
         assert_eq!(found(&[], install), []);
         assert_eq!(found(&moved, install), [(RuleId::PeerUrlDiffers, severity)], "{kind}");

@@ -464,15 +464,15 @@ fn one_burst_of_slow_requests_is_no_finding() {
 
 #[test]
 fn busy_cpu_shows_the_busiest_calls() {
-    let busy = |view: &mut ClusterEvidence, s| {
-        m2(view).cpu_millis = Some(s * 1_800);
-        m2(view).max_cores = Some(2);
-        m2(view).methods = vec![method("Auth/Authenticate", s * 21, 0), method("KV/Put", s * 20, 0)];
+    let busy = |evidence: &mut ClusterEvidence, s| {
+        m2(evidence).cpu_millis = Some(s * 1_800);
+        m2(evidence).max_cores = Some(2);
+        m2(evidence).methods = vec![method("Auth/Authenticate", s * 21, 0), method("KV/Put", s * 20, 0)];
     };
-    let found = found(&observed(DAY, 5, |s, view| busy(view, s)));
+    let found = found(&observed(DAY, 5, |s, evidence| busy(evidence, s)));
     assert_eq!(found.iter().map(values).collect_vec(), ["cpu_use m2 90%"]);
     assert!(found[0].all_observations()[0].ends_with("Auth/Authenticate 21/s, KV/Put 20/s"), "{found:?}");
-    let mut in_k3s = observed(DAY, 5, |s, view| busy(view, s));
+    let mut in_k3s = observed(DAY, 5, |s, evidence| busy(evidence, s));
     in_k3s.0.connection.installation = InstallationKind::K3s;
     assert_eq!(problems(&in_k3s), [""; 0]);
 }

@@ -3,7 +3,7 @@
 //! Example: the quota of m1 was nearly full. If m1 now reports a small db, the problem is disproved. If the quorum
 //! is lost, the problem is hidden. If m1 has left the cluster, the problem cannot come back.
 
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::{Finding, FindingKind, MemberKey};
 use crate::model::ClusterView;
 
@@ -19,9 +19,9 @@ pub(super) enum AbsenceReason {
     Unmeasured,
 }
 
-pub(super) fn explain_absence(finding: &Finding, input: &Evidence<'_>) -> AbsenceReason {
-    let view = input.view;
-    if view.is_gap() || !view.has_responses() {
+pub(super) fn explain_absence(finding: &Finding, input: &RuleInput<'_>) -> AbsenceReason {
+    let evidence = input.evidence;
+    if evidence.is_gap() || !evidence.has_responses() {
         return AbsenceReason::Hidden;
     }
     if are_removed(&finding.members, input) || are_removed(&finding.peers, input) {
@@ -29,7 +29,7 @@ pub(super) fn explain_absence(finding: &Finding, input: &Evidence<'_>) -> Absenc
     }
     let rule = finding.rule();
     // Only signals are still measured in an outage.
-    if view.outage().is_some() && finding.kind != FindingKind::Signal {
+    if evidence.outage().is_some() && finding.kind != FindingKind::Signal {
         return AbsenceReason::Hidden;
     }
     if (rule.is_hidden)(finding, input) {
@@ -38,9 +38,9 @@ pub(super) fn explain_absence(finding: &Finding, input: &Evidence<'_>) -> Absenc
     if (rule.is_measured)(finding, input) { AbsenceReason::Disproved } else { AbsenceReason::Unmeasured }
 }
 
-fn are_removed(members: &[MemberKey], input: &Evidence<'_>) -> bool {
-    let view = input.view;
-    view.member_count() > 0 && !members.is_empty() && members.iter().all(|key| is_removed(key, view))
+fn are_removed(members: &[MemberKey], input: &RuleInput<'_>) -> bool {
+    let evidence = input.evidence;
+    evidence.member_count() > 0 && !members.is_empty() && members.iter().all(|key| is_removed(key, evidence))
 }
 
 fn is_removed(key: &MemberKey, view: &ClusterView) -> bool {

@@ -102,17 +102,17 @@ fn wrong_list_on_one_member_stops_a_running_upgrade() {
 
 #[test]
 fn next_member_is_a_follower_and_needs_a_healthy_cluster() {
-    let next = |view: &ClusterEvidence| {
-        let all = findings_after(view, &ClusterHistory::default(), Sources::default());
+    let next = |evidence: &ClusterEvidence| {
+        let all = findings_after(evidence, &ClusterHistory::default(), Sources::default());
         all.into_iter().find(|f| f.key.rule.as_str() == "versions_differ").unwrap().next
     };
-    let mut view = cluster(["3.6.9", "3.6.9", "3.6.17"]);
-    let upgrade = next(&view);
+    let mut evidence = cluster(["3.6.9", "3.6.9", "3.6.17"]);
+    let upgrade = next(&evidence);
     assert_eq!(upgrade.member_names(), ["m2", "m1"]);
-    let wait = next(&with_state(view.clone(), 2, MemberState::Refused, ""));
+    let wait = next(&with_state(evidence.clone(), 2, MemberState::Refused, ""));
     assert_eq!(wait.member_names(), ["m3", "m2", "m1"]);
-    view.members[2].lag = Some(5_000);
-    assert_eq!(next(&view), wait);
+    evidence.members[2].lag = Some(5_000);
+    assert_eq!(next(&evidence), wait);
     insta::assert_snapshot!([upgrade, wait, next(&cluster(["3.6.10", "3.6.10", "3.7.4"]))].iter().join("\n"));
 }
 

@@ -59,17 +59,18 @@ fn short_report_of_each_recorded_state_has_each_warning() {
 }
 
 /// Puts the first member on this host, with its data in memory. The recordings have no host.
-fn with_data_on_tmpfs(view: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
-    let view = Arc::unwrap_or_clone(view);
-    let mut view = with_host(view, 0, |host| host.disk.as_mut().unwrap().file_system = Some("tmpfs".into()));
-    let first = &view.members[0];
+fn with_data_on_tmpfs(evidence: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
+    let evidence = Arc::unwrap_or_clone(evidence);
+    let mut evidence =
+        with_host(evidence, 0, |host| host.disk.as_mut().unwrap().file_system = Some("tmpfs".into()));
+    let first = &evidence.members[0];
     let etcd = LocalEtcd {
         peer_urls: first.peer_urls.clone(),
         client_url: first.endpoint.clone(),
         ..LocalEtcd::default()
     };
-    view.local_etcd = Some(etcd.into());
-    Arc::new(view)
+    evidence.local_etcd = Some(etcd.into());
+    Arc::new(evidence)
 }
 
 /// An incident is the time when an operator reboots a host.

@@ -30,8 +30,8 @@ struct ConsumerRow<'a> {
 }
 
 pub(super) fn draw(state: &State, area: Rect, surface: &mut Surface, m: &MemberView, resource: Resource) {
-    let view = state.shown.evidence();
-    let usage = view.usage_beside(m);
+    let evidence = state.shown.evidence();
+    let usage = evidence.usage_beside(m);
     let blind_spot = if resource == Resource::Disk { usage.and_then(|usage| usage.blind_spot) } else { None };
     // A small pane needs its rows for the consumers.
     let footnotes = if area.height > 6 { wrap(muted(blind_spot), text_columns(area)) } else { Vec::new() };
@@ -39,7 +39,7 @@ pub(super) fn draw(state: &State, area: Rect, surface: &mut Surface, m: &MemberV
     let rows = usage.map_or_default(|usage| choose_rows(state, usage, m, resource, room));
     let lacks_footnote = blind_spot.is_some() && footnotes.is_empty();
     let place = if lacks_footnote { spans!["incomplete"] } else { describe_place(state, m, resource, &rows) };
-    let pressure = view.totals_beside(m).map_or_default(|totals| totals.pressure);
+    let pressure = evidence.totals_beside(m).map_or_default(|totals| totals.pressure);
     let (heading, pressure) = match resource {
         Resource::Disk | Resource::Space => ("Disk I/O", pressure.io),
         Resource::Cpu => ("CPU use", pressure.cpu),
@@ -89,8 +89,8 @@ fn choose_rows<'a>(
     resource: Resource,
     room: usize,
 ) -> Vec<ConsumerRow<'a>> {
-    let view = state.shown.evidence();
-    let host = view.known_host(m);
+    let evidence = state.shown.evidence();
+    let host = evidence.known_host(m);
     let own = host.and_then(|host| usage.of_etcd(host.pid));
     let mut ranked = usage.ranked(resource);
     ranked.retain(|consumer| consumer.amount(resource) > Some(0.0) || Some(*consumer) == own);
@@ -104,8 +104,8 @@ fn choose_rows<'a>(
         .find(|f| f.resource() == Some(resource) && f.culprit().is_some());
     let culprit = blaming.and_then(|finding| Some((finding.culprit()?, finding.severity)));
     let rows = ranked.into_iter().take(room).map(|consumer| {
-        let member = view.members.iter().find(|other| {
-            view.known_host(other).is_some_and(|host| consumer.name == ConsumerName::Etcd(host.pid))
+        let member = evidence.members.iter().find(|other| {
+            evidence.known_host(other).is_some_and(|host| consumer.name == ConsumerName::Etcd(host.pid))
         });
         let is_exception = resource == Resource::Disk && !consumer.is_per_disk && has_disk_of_etcd(usage);
         let scope = if is_exception { " (all disks)" } else { "" };

@@ -55,19 +55,19 @@ pub(super) fn draw(
 }
 
 fn advice(state: &State, m: &MemberView) -> StyledLine {
-    let view = state.shown.evidence();
+    let evidence = state.shown.evidence();
     let member = name(state, m, 30);
     if state.mode.has_recorded_data() {
         return "A recording has no values of the host. Its events name each consumer that a finding has named."
             .into();
     }
-    if let Some(Err(reason)) = view.of(m).host.as_deref() {
+    if let Some(Err(reason)) = evidence.of(m).host.as_deref() {
         return format!("Unknown: {reason}.").into();
     }
-    if !view.can_host_tell_more(m) {
+    if !evidence.can_host_tell_more(m) {
         return spans!["Unknown: etcdtop cannot inspect the host of ", member, "."];
     }
-    let local = view.members.iter().find(|other| view.is_local(other)).map(|local| {
+    let local = evidence.members.iter().find(|other| evidence.is_local(other)).map(|local| {
         spans![
             " This host has ",
             name(state, local, 30),

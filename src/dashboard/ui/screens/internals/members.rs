@@ -66,20 +66,20 @@ fn entry_rate(state: &State, m: &MemberView) -> Option<f64> {
 
 /// Returns the committed and the applied index of each member, as bars on one scale.
 pub fn log_table(state: &State) -> TablePane<'_, MemberView> {
-    let view = state.shown.evidence();
-    let indexes = view.members.iter().filter_map(|m| view.ordered_indexes(m));
-    let head = view.leader_index().or_else(|| indexes.clone().map(|[committed, _]| committed).max());
-    let Some(head) = head.filter(|_| !view.is_from_prometheus) else {
+    let evidence = state.shown.evidence();
+    let indexes = evidence.members.iter().filter_map(|m| evidence.ordered_indexes(m));
+    let head = evidence.leader_index().or_else(|| indexes.clone().map(|[committed, _]| committed).max());
+    let Some(head) = head.filter(|_| !evidence.is_from_prometheus) else {
         let mut empty = TablePane::new(bold("Raft log"), Vec::new(), &[]);
         let reason = "not shown: Prometheus scrapes the members at different times";
-        empty.if_empty = if view.is_from_prometheus { reason } else { "no index yet" }.into();
+        empty.if_empty = if evidence.is_from_prometheus { reason } else { "no index yet" }.into();
         return empty;
     };
-    let fastest = view.members.iter().filter_map(|m| entry_rate(state, m)).fold(0.0, f64::max);
+    let fastest = evidence.members.iter().filter_map(|m| entry_rate(state, m)).fold(0.0, f64::max);
     let behind = indexes.map(|[_, applied]| applied.behind(head)).max().unwrap_or(0);
     let range = LogRange::around(head.0, behind, fastest);
     let bar = move |m: &MemberView, columns| {
-        let Some([committed, applied]) = view.ordered_indexes(m) else { return spans![""] };
+        let Some([committed, applied]) = evidence.ordered_indexes(m) else { return spans![""] };
         let [applied, committed, all] = [applied, committed, head].map(|i| range.cells(i, columns));
         let style = if m.state.is_responding() { member_style(state, m.id) } else { MUTED };
         let missing = repeat("·", all.saturating_sub(committed), FRAME);
@@ -91,7 +91,7 @@ pub fn log_table(state: &State) -> TablePane<'_, MemberView> {
         crate::dashboard::ui::panes::members::lag(lag.filter(|lag| *lag > 0 || m.state.is_responding()))
     };
     let index = |column: usize| {
-        move |m: &MemberView| value(view.ordered_indexes(m).map(|indexes| thousands(indexes[column].0)))
+        move |m: &MemberView| value(evidence.ordered_indexes(m).map(|indexes| thousands(indexes[column].0)))
     };
     let [first, last] = [1, range.entries].map(|n| thousands(range.first.saturating_add(n)));
     let columns = vec![

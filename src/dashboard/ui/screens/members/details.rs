@@ -56,13 +56,13 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
 }
 
 fn host_section(state: &State, m: &MemberView, rows: &[HostRow], columns: u16) -> Section {
-    let view = state.shown.evidence();
+    let evidence = state.shown.evidence();
     let mut lines = Vec::new();
-    if let Some(Err(reason)) = view.of(m).host.as_deref() {
+    if let Some(Err(reason)) = evidence.of(m).host.as_deref() {
         lines = fields([("unknown", *reason)], columns);
     }
     // The table of signals has the resources of a member on another host.
-    for row in rows.iter().filter(|row| view.is_local(m) || !row.topic.is_resource()) {
+    for row in rows.iter().filter(|row| evidence.is_local(m) || !row.topic.is_resource()) {
         let (mark, style) = match row.mark {
             Some(severity) => (marked(severity, ""), Mark::from(severity).style()),
             None => ("  ".into(), MUTED),

@@ -73,8 +73,8 @@ pub(super) fn look_at_write_back() -> NextStep {
 }
 
 /// Returns no step for a file system without a block device.
-pub(super) fn watch_disk(view: &ClusterEvidence, m: &MemberView) -> NextStep {
-    if view.shown_disk(m).is_none_or(|disk| disk.disks.is_empty()) {
+pub(super) fn watch_disk(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
+    if evidence.shown_disk(m).is_none_or(|disk| disk.disks.is_empty()) {
         return NextStep::default();
     }
     harmless!("watch the disk traffic (bi, bo) and the I/O wait (wa)").by_shell("vmstat 1 30").then(
@@ -84,7 +84,7 @@ pub(super) fn watch_disk(view: &ClusterEvidence, m: &MemberView) -> NextStep {
 
 /// `remote` is `None` for a finding about a log file, which has no member.
 pub(super) fn look_on_other_host(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     resource: Resource,
     remote: Option<&MemberView>,
 ) -> Option<NextStep> {
@@ -92,8 +92,8 @@ pub(super) fn look_on_other_host(
         return None;
     }
     let host = match remote {
-        Some(m) if view.can_host_tell_more(m) => sentence!("the host of {}", m),
-        None if view.installation().row().can_inspect_host => "its host".into(),
+        Some(m) if evidence.can_host_tell_more(m) => sentence!("the host of {}", m),
+        None if evidence.installation().row().can_inspect_host => "its host".into(),
         _ => return None,
     };
     Some(harmless!("find the top consumers of the {resource}").by_shell("etcdtop diagnose").on(host))

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use crate::advice::change::harmless;
 use crate::advice::next_step::{Action, NextStep};
-use crate::diagnose::evidence::{Evidence, LatestSnapshot, MAX_SNAPSHOT_AGE};
+use crate::diagnose::evidence::{LatestSnapshot, MAX_SNAPSHOT_AGE, RuleInput};
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::{Finding, FindingKind, Pane, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
@@ -42,7 +42,7 @@ pub const RULES: &[Rule] = &[Rule {
 
 const MAX_DRILL_AGE: Duration = Duration::from_hours(30 * 24);
 
-fn no_backup(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn no_backup(input: &RuleInput<'_>, found: &mut FindingCollector) {
     let file = input.sources.backup_file;
     let chosen_limit = input.sources.max_backup_age;
     if let Some(damaged) = input.sources.damaged_backup {

@@ -9,7 +9,7 @@
 //! is replaced, because the new member has another id.
 
 use crate::advice::change::{Change, harmless};
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::{Hazard, RuleId};
 use crate::diagnose::repair::{advise_on_different_data, advise_on_two_clusters, list_members};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
@@ -27,7 +27,7 @@ pub const RULES: &[Rule] = &[
         past: Past::Sentence("members had different data"),
         find: data_differs,
         explains: |cause, effect, _| effect.key.rule == RuleId::DataDiffers && cause.next == effect.next,
-        is_hidden: |_, input| input.view.voters().any(|m| !m.state.is_healthy() && !m.is_hidden()),
+        is_hidden: |_, input| input.evidence.voters().any(|m| !m.state.is_healthy() && !m.is_hidden()),
         ..Rule::DEFAULT
     },
     Rule {
@@ -42,21 +42,21 @@ pub const RULES: &[Rule] = &[
     },
 ];
 
-fn members_disagree(input: &Evidence<'_>, found: &mut FindingCollector) {
-    for conflict in &input.view.conflicts {
-        let line = conflict_line(input.view, conflict);
+fn members_disagree(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    for conflict in &input.evidence.conflicts {
+        let line = conflict_line(input.evidence, conflict);
         match conflict {
             Conflict::MemberListsDiffer { member } => {
-                let first = input.view.member(*member).map_or_default(|m| input.view.cause_advice(m));
+                let first = input.evidence.member(*member).map_or_default(|m| input.evidence.cause_advice(m));
                 let next = first
                     .then(
                         Change::from(advise_on_two_clusters())
                             .continue_only_if("this member runs as a separate cluster"),
                     )
-                    .with_copies(list_members(input.view));
+                    .with_copies(list_members(input.evidence));
                 let f = found.add(Severity::Critical, Some(*member), line, next);
                 f.conflict = Some(conflict.clone());
-                f.past_statement = sentence!("{} had another member list", input.view.named(*member));
+                f.past_statement = sentence!("{} had another member list", input.evidence.named(*member));
             }
             Conflict::LeadersDiffer { .. } => {
                 let f = found.add(Severity::Warning, None, line, harmless!("wait until the election ends"));
@@ -67,16 +67,16 @@ fn members_disagree(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
 }
 
-fn data_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn data_differs(input: &RuleInput<'_>, found: &mut FindingCollector) {
     revisions_differ(input, found);
     hashes_differ(input, found);
 }
 
-fn hashes_differ(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn hashes_differ(input: &RuleInput<'_>, found: &mut FindingCollector) {
     let Some(check) = input.sources.hashes else { return };
     // The list is empty if no majority agrees.
     let HashCheckResult::Differ { different_members } = check.agreement() else { return };
-    let are_all_replaced = different_members.iter().all(|id| input.view.member(*id).is_none());
+    let are_all_replaced = different_members.iter().all(|id| input.evidence.member(*id).is_none());
     if !different_members.is_empty() && are_all_replaced {
         return;
     }
@@ -84,10 +84,10 @@ fn hashes_differ(input: &Evidence<'_>, found: &mut FindingCollector) {
         [only] => Some(only),
         _ => None,
     };
-    let next = advise_on_different_data(input.view, Some(check));
+    let next = advise_on_different_data(input.evidence, Some(check));
     let f = found.add(Severity::Critical, member, check.describe(), next);
     if let Some(id) = member {
-        f.past_statement = sentence!("{} had different data", input.view.named(id));
+        f.past_statement = sentence!("{} had different data", input.evidence.named(id));
     }
     f.key.subject = Some("hash".into());
     for answer in &check.answers {
@@ -105,16 +105,16 @@ fn describe_hash(answer: &MemberHash) -> String {
     answer.problem.clone().unwrap_or_else(|| "no response".to_owned())
 }
 
-fn revisions_differ(input: &Evidence<'_>, found: &mut FindingCollector) {
-    for conflict in &input.view.conflicts {
+fn revisions_differ(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    for conflict in &input.evidence.conflicts {
         let Conflict::RevisionsDiffer { member } = conflict else { continue };
-        let next = advise_on_different_data(input.view, input.sources.hashes);
-        let f = found.add(Severity::Critical, *member, conflict_line(input.view, conflict), next);
+        let next = advise_on_different_data(input.evidence, input.sources.hashes);
+        let f = found.add(Severity::Critical, *member, conflict_line(input.evidence, conflict), next);
         f.conflict = Some(conflict.clone());
         if let Some(id) = *member {
-            f.past_statement = sentence!("{} had different data", input.view.named(id));
+            f.past_statement = sentence!("{} had different data", input.evidence.named(id));
         }
-        for m in input.view.responding() {
+        for m in input.evidence.responding() {
             let Some(status) = &m.status else { continue };
             let applied = status.raft_applied_index.0;
             f.add_evidence(sentence!("{}: applied {applied}, revision {}", m, status.revision.0.to_string()));

@@ -4,7 +4,7 @@
 //! Their steps restart a member, so the notes can wait while any member is not healthy.
 
 use crate::advice::change::Change;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::RuleId;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::host::settings::is_true;
@@ -41,16 +41,16 @@ const DATA_ON_TMPFS: DurabilityRisk = DurabilityRisk {
     remedy: "save a snapshot, and move the data directory to a disk",
 };
 
-fn not_durable(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let view = input.view;
-    let Some((etcd, m)) = view.local_row() else { return };
+fn not_durable(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let evidence = input.evidence;
+    let Some((etcd, m)) = evidence.local_row() else { return };
     if !m.state.is_responding() {
         return;
     }
     if etcd.settings.settings.get(NO_FSYNC.setting).is_some_and(is_true) {
         report(m, &NO_FSYNC, found);
     }
-    let file_system = view.data_disk(m).and_then(|disk| disk.file_system.as_ref());
+    let file_system = evidence.data_disk(m).and_then(|disk| disk.file_system.as_ref());
     if file_system.is_some_and(|name| name.raw() == "tmpfs") {
         report(m, &DATA_ON_TMPFS, found);
     }

@@ -29,7 +29,7 @@ use super::split::may_have_only_copy;
 use crate::advice::change::{Change, harmless};
 use crate::advice::guide::RESTORE;
 use crate::advice::next_step::{Action, NextStep};
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::RuleId;
 use crate::diagnose::repair::{
     Repair, advise, advise_after_restore, advise_on_lone_member, advise_remote_restore, choose_repair,
@@ -52,7 +52,7 @@ pub const RULES: &[Rule] = &[
             restore by etcdtop does that on its host.",
         past: Past::Sentence("the cluster had lost data, or was replaced"),
         find: changed,
-        is_hidden: |_, input| input.view.alarming_change().is_some(),
+        is_hidden: |_, input| input.evidence.alarming_change().is_some(),
         ..Rule::DEFAULT
     },
     Rule {
@@ -66,23 +66,23 @@ pub const RULES: &[Rule] = &[
     },
 ];
 
-fn changed(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let view = input.view;
-    let Some(change) = &view.change else { return };
+fn changed(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let evidence = input.evidence;
+    let Some(change) = &evidence.change else { return };
     // The responses come from another etcd.
-    if view.blocker().is_some_and(|blocker| blocker.port.is_some()) {
+    if evidence.blocker().is_some_and(|blocker| blocker.port.is_some()) {
         return;
     }
-    let evidence = repair_evidence(view);
-    if evidence.as_ref().is_some_and(is_reported_for_local_member) {
+    let facts = repair_evidence(evidence);
+    if facts.as_ref().is_some_and(is_reported_for_local_member) {
         return;
     }
     let mut line = change.describe();
-    if change.is_alarm && is_still_empty(view, change) {
+    if change.is_alarm && is_still_empty(evidence, change) {
         line.push_str(" (if intended: diagnose --accept-change)");
     }
     let severity = if change.is_alarm { Severity::Critical } else { Severity::Note };
-    let finding = found.add(severity, None, line, advise_on_change(input, change, evidence.as_ref()));
+    let finding = found.add(severity, None, line, advise_on_change(input, change, facts.as_ref()));
     for record in [&change.before, &change.after] {
         let at = record.at.strftime("%F %T UTC");
         let revision = format_revision(record.revision);
@@ -107,37 +107,37 @@ fn is_still_empty(view: &ClusterView, change: &ClusterChange) -> bool {
 
 /// `evidence` is `None` unless this host has the files of a member.
 fn advise_on_change(
-    input: &Evidence<'_>,
+    input: &RuleInput<'_>,
     change: &ClusterChange,
-    evidence: Option<&RepairEvidence>,
+    facts: Option<&RepairEvidence>,
 ) -> NextStep {
-    let view = input.view;
+    let evidence = input.evidence;
     if !change.is_alarm {
         return harmless!("check that these endpoints lead to the cluster that you mean");
     }
-    if let Some(evidence) = evidence
-        && let Some(next) = advise_from_files(change, evidence)
+    if let Some(facts) = facts
+        && let Some(next) = advise_from_files(change, facts)
     {
         return next;
     }
     if let Some(name) = change.separate_member()
-        && view.member_count() == 1
+        && evidence.member_count() == 1
     {
-        return advise_on_lone_member(view, name, change);
+        return advise_on_lone_member(evidence, name, change);
     }
-    if let Some(next) = advise_on_stopped_members(view) {
+    if let Some(next) = advise_on_stopped_members(evidence) {
         return next;
     }
-    if evidence.is_none() && is_still_empty(view, change) {
-        return advise_remote_restore(view, input.sources.restore_candidates);
+    if facts.is_none() && is_still_empty(evidence, change) {
+        return advise_remote_restore(evidence, input.sources.restore_candidates);
     }
-    if let Some(evidence) = evidence
-        && evidence.own.is_restored_after(change.before.at)
-        && let Some(next) = advise_after_restore(evidence)
+    if let Some(facts) = facts
+        && facts.own.is_restored_after(change.before.at)
+        && let Some(next) = advise_after_restore(facts)
     {
         return next;
     }
-    advise_on_keys(input, change, evidence)
+    advise_on_keys(input, change, facts)
 }
 
 fn advise_from_files(change: &ClusterChange, evidence: &RepairEvidence) -> Option<NextStep> {
@@ -157,12 +157,12 @@ fn advise_from_files(change: &ClusterChange, evidence: &RepairEvidence) -> Optio
 }
 
 /// Returns `None` unless a member that is down may have the lost writes.
-fn advise_on_stopped_members(view: &ClusterEvidence) -> Option<NextStep> {
-    let down = Part::members(view.members.iter().filter(|m| may_have_only_copy(view, m)));
+fn advise_on_stopped_members(evidence: &ClusterEvidence) -> Option<NextStep> {
+    let down = Part::members(evidence.members.iter().filter(|m| may_have_only_copy(evidence, m)));
     if down.is_empty() {
         return None;
     }
-    if !view.installation().row().can_inspect_host {
+    if !evidence.installation().row().can_inspect_host {
         return Some(harmless!(
             "do not start etcd on {}, and copy that data: it may have the lost writes",
             down
@@ -175,7 +175,7 @@ fn advise_on_stopped_members(view: &ClusterEvidence) -> Option<NextStep> {
 /// Names the last file and the held files from before the change, if they are newer than the data that the
 /// change has left.
 fn advise_on_keys(
-    input: &Evidence<'_>,
+    input: &RuleInput<'_>,
     change: &ClusterChange,
     evidence: Option<&RepairEvidence>,
 ) -> NextStep {
@@ -203,8 +203,8 @@ fn advise_on_keys(
     harmless!("check its keys").then(look).then(restore).then(accept.only_if("if no key is missing"))
 }
 
-fn data_deleted(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let Some((etcd, m)) = input.view.local_row() else { return };
+fn data_deleted(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let Some((etcd, m)) = input.evidence.local_row() else { return };
     if !etcd.has_deleted_db() || !m.state.is_responding() {
         return;
     }
@@ -212,6 +212,6 @@ fn data_deleted(input: &Evidence<'_>, found: &mut FindingCollector) {
     let next = harmless!("save a snapshot now")
         .by_action(Action::SaveSnapshot)
         .then(Change::new("only then stop etcd").measured())
-        .then(harmless!("diagnose again").by_shell(input.view.connection.etcdtop("diagnose")));
+        .then(harmless!("diagnose again").by_shell(input.evidence.connection.etcdtop("diagnose")));
     found.add(Severity::Critical, m.id, line, next);
 }

@@ -17,7 +17,7 @@ use super::split::{is_left_behind, waits_for_restore};
 use crate::advice::change::{Change, harmless};
 use crate::advice::installation::{Procedure, Repairs};
 use crate::advice::next_step::{Means, NextStep};
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::{FindingKind, Hazard, RuleId};
 use crate::diagnose::repair::{diagnose_on, host_of};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, local_member};
@@ -56,8 +56,8 @@ enum DataInUse {
 }
 
 /// Returns `None` unless the member of this host responds, and the cluster id of its restore is known.
-fn data_in_use(view: &ClusterEvidence) -> Option<DataInUse> {
-    let (etcd, m) = view.local_row()?;
+fn data_in_use(evidence: &ClusterEvidence) -> Option<DataInUse> {
+    let (etcd, m) = evidence.local_row()?;
     if !m.state.is_responding() {
         return None;
     }
@@ -66,19 +66,19 @@ fn data_in_use(view: &ClusterEvidence) -> Option<DataInUse> {
     Some(if current_id == restored_id { DataInUse::Restored } else { DataInUse::Other })
 }
 
-fn restored(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let view = input.view;
-    if data_in_use(view) != Some(DataInUse::Restored) {
+fn restored(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let evidence = input.evidence;
+    if data_in_use(evidence) != Some(DataInUse::Restored) {
         return;
     }
-    let Some(etcd) = &view.local_etcd else { return };
+    let Some(etcd) = &evidence.local_etcd else { return };
     let Some(restore) = &etcd.restores.last else { return };
     let name = format!("restore-{}", restore.id.raw());
     let Some((path, size)) = etcd.restores.directories.iter().find(|(path, _)| path.ends_with(&name)) else {
         return;
     };
-    let ago = age(time_between(restore.at, view.at));
-    let line = sentence!("{} runs with the restored data (restored {ago} ago)", local_member(view, etcd));
+    let ago = age(time_between(restore.at, evidence.at));
+    let line = sentence!("{} runs with the restored data (restored {ago} ago)", local_member(evidence, etcd));
     let path = quoted_path(path);
     // etcdtop finds the old members in the old data.
     let next = Change::new(format!("delete the old data ({size}): {path}"))
@@ -86,14 +86,14 @@ fn restored(input: &Evidence<'_>, found: &mut FindingCollector) {
     found.add(Severity::Note, None, line, next);
 }
 
-fn not_restored(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let view = input.view;
-    if let Some(etcd) = view.local_etcd.as_deref()
-        && data_in_use(view) == Some(DataInUse::Other)
+fn not_restored(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let evidence = input.evidence;
+    if let Some(etcd) = evidence.local_etcd.as_deref()
+        && data_in_use(evidence) == Some(DataInUse::Other)
     {
         let line = sentence!(
             "{} runs without its restored data: it has the id of another cluster",
-            local_member(view, etcd)
+            local_member(evidence, etcd)
         );
         // The operator can also have replaced the data on purpose since then.
         let again =
@@ -101,8 +101,8 @@ fn not_restored(input: &Evidence<'_>, found: &mut FindingCollector) {
         let next = harmless!("check its keys").then(again.only_if("if they are wrong"));
         found.add(Severity::Critical, None, line, next);
     }
-    let restored = Part::members(view.members.iter().filter(|m| m.separate.is_some()));
-    for m in view.members.iter().filter(|m| has_old_data(view, m)) {
+    let restored = Part::members(evidence.members.iter().filter(|m| m.separate.is_some()));
+    for m in evidence.members.iter().filter(|m| has_old_data(evidence, m)) {
         // A member that does not respond can be restored, and only lack its start or its network.
         let state = if m.state.is_responding() {
             "is not restored yet"
@@ -110,30 +110,30 @@ fn not_restored(input: &Evidence<'_>, found: &mut FindingCollector) {
             "has not joined the restored cluster"
         };
         let line = sentence!("{} {}", m, state);
-        let finding = found.add(Severity::Critical, m.id, line, advise_on_old_data(view, m));
+        let finding = found.add(Severity::Critical, m.id, line, advise_on_old_data(evidence, m));
         if !restored.is_empty() {
             finding.add_evidence(sentence!("{} run as a new cluster that lists it", &restored));
         }
     }
 }
 
-fn has_old_data(view: &ClusterEvidence, m: &MemberView) -> bool {
-    if is_left_behind(view) { m.state.is_responding() } else { waits_for_restore(view, m) }
+fn has_old_data(evidence: &ClusterEvidence, m: &MemberView) -> bool {
+    if is_left_behind(evidence) { m.state.is_responding() } else { waits_for_restore(evidence, m) }
 }
 
-fn advise_on_old_data(view: &ClusterEvidence, m: &MemberView) -> NextStep {
-    let installation = view.installation();
+fn advise_on_old_data(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
+    let installation = evidence.installation();
     if installation.row().repairs != Repairs::Etcdtop {
         return installation
             .repair_step(Procedure::Restore, "finish the steps of the restore", Means::Advice)
             .measured();
     }
-    if let Some(etcd) = &view.local_etcd
-        && !is_left_behind(view)
+    if let Some(etcd) = &evidence.local_etcd
+        && !is_left_behind(evidence)
     {
         return advise_restore_of(etcd, m);
     }
-    let first_restored = view.members.iter().find(|m| m.separate.is_some());
+    let first_restored = evidence.members.iter().find(|m| m.separate.is_some());
     let host = first_restored.and_then(host_of).unwrap_or_else(|| "a restored host".into());
     diagnose_on(host, "get the command for the restore")
 }

@@ -19,7 +19,7 @@
 
 use super::split::{is_empty_cluster, is_left_behind};
 use crate::advice::change::harmless;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::{Finding, FindingKind, Hazard, MemberKey, RuleId};
 use crate::diagnose::repair::{
     Repair, advise, advise_on_emptied_member, advise_on_old_members, advise_on_two_clusters, choose_repair,
@@ -53,55 +53,60 @@ fn explains(cause: &Finding, effect: &Finding, view: &ClusterView) -> bool {
     }
 }
 
-fn separate(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let view = input.view;
-    if !is_left_behind(view) {
-        for m in &view.members {
-            report_separate_member(view, m, found);
+fn separate(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let evidence = input.evidence;
+    if !is_left_behind(evidence) {
+        for m in &evidence.members {
+            report_separate_member(evidence, m, found);
         }
     }
     if found.list.is_empty()
-        && let Some(evidence) = repair_evidence(view)
-        && evidence.own.has_quorum
+        && let Some(facts) = repair_evidence(evidence)
+        && facts.own.has_quorum
     {
-        report_former_members(view, &evidence, found);
+        report_former_members(evidence, &facts, found);
     }
 }
 
-fn report_separate_member(view: &ClusterEvidence, m: &MemberView, found: &mut FindingCollector) {
+fn report_separate_member(evidence: &ClusterEvidence, m: &MemberView, found: &mut FindingCollector) {
     let Some(other) = m.separate else { return };
     // Another etcd on this host has taken the ports of the member.
-    if view.local_etcd_of(m).is_some_and(|etcd| etcd.obstacles.blocker.is_some()) {
+    if evidence.local_etcd_of(m).is_some_and(|etcd| etcd.obstacles.blocker.is_some()) {
         return;
     }
-    if is_empty_cluster(view, m) {
+    if is_empty_cluster(evidence, m) {
         let host = match host_of(m) {
             Some(host) => host.to_string(),
             None => m.label(),
         };
         let line = sentence!("{} is a separate cluster: its clients use other data", m);
-        found.add(Severity::Critical, m.id, line, advise_on_emptied_member(view, m, &host));
+        found.add(Severity::Critical, m.id, line, advise_on_emptied_member(evidence, m, &host));
         return;
     }
     let revision = format_revision(other.revision);
-    let ours = describe_own_cluster(view);
-    if view.outage().is_none() {
+    let ours = describe_own_cluster(evidence);
+    if evidence.outage().is_none() {
         let line = sentence!("two clusters accept writes: {} at revision {revision}, and {}", m, ours);
-        found.add(Severity::Critical, m.id, line, advise_on_two_clusters().with_copies(list_members(view)));
+        found.add(
+            Severity::Critical,
+            m.id,
+            line,
+            advise_on_two_clusters().with_copies(list_members(evidence)),
+        );
     } else {
         let line = sentence!("{} is a separate cluster at revision {revision}, without {}", m, ours);
         let next =
-            view.installation().diagnose_advice("the other hosts").after(harmless!("keep {} running", m));
+            evidence.installation().diagnose_advice("the other hosts").after(harmless!("keep {} running", m));
         found.add(Severity::Critical, m.id, line, next);
     }
 }
 
 /// The member list of a restored cluster does not have the former members, so only the old data of this host
 /// leads to them.
-fn report_former_members(view: &ClusterEvidence, evidence: &RepairEvidence, found: &mut FindingCollector) {
-    let choice = choose_repair(evidence);
+fn report_former_members(evidence: &ClusterEvidence, facts: &RepairEvidence, found: &mut FindingCollector) {
+    let choice = choose_repair(facts);
     let Repair::KeepOneCluster { others, revision } = &choice.repair else {
-        report_members_with_old_data(view, evidence, found);
+        report_members_with_old_data(evidence, facts, found);
         return;
     };
     let revision = match revision {
@@ -110,14 +115,15 @@ fn report_former_members(view: &ClusterEvidence, evidence: &RepairEvidence, foun
     };
     let line = sentence!(
         "two clusters accept writes: {}, and {} at revision {revision}",
-        describe_own_cluster(view),
-        Sentence::from_names(others).with_rows(view)
+        describe_own_cluster(evidence),
+        Sentence::from_names(others).with_rows(evidence)
     );
-    let finding = found.add(Severity::Critical, None, line, advise(evidence, &choice));
-    let rows = view.members.iter().filter(|m| m.listed && others.iter().any(|name| name.raw() == m.label()));
+    let finding = found.add(Severity::Critical, None, line, advise(facts, &choice));
+    let rows =
+        evidence.members.iter().filter(|m| m.listed && others.iter().any(|name| name.raw() == m.label()));
     finding.members = rows.map(MemberKey::of).collect();
-    if evidence.own.is_restored()
-        && let Some(old_data) = evidence.copies.iter().find(|copy| copy.kind == CopyKind::OldData)
+    if facts.own.is_restored()
+        && let Some(old_data) = facts.copies.iter().find(|copy| copy.kind == CopyKind::OldData)
     {
         let revision = format_revision(old_data.revision);
         finding.add_evidence(format!("this host left the old cluster at revision {revision}"));
@@ -125,12 +131,12 @@ fn report_former_members(view: &ClusterEvidence, evidence: &RepairEvidence, foun
 }
 
 fn report_members_with_old_data(
-    view: &ClusterEvidence,
-    evidence: &RepairEvidence,
+    evidence: &ClusterEvidence,
+    facts: &RepairEvidence,
     found: &mut FindingCollector,
 ) {
-    let old = Sentence::from_names(old_members(evidence).into_iter().map(Peer::label)).with_rows(view);
-    if !evidence.own.is_restored() || old.is_empty() {
+    let old = Sentence::from_names(old_members(facts).into_iter().map(Peer::label)).with_rows(evidence);
+    if !facts.own.is_restored() || old.is_empty() {
         return;
     }
     let line = sentence!("etcd on {} runs with the data from before the restore", &old);

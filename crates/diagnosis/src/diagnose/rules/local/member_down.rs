@@ -34,7 +34,7 @@ mod start;
 
 use super::start_advice::{describe_setting_files, diagnose_again, settings_in_error};
 use crate::advice::change::{Change, harmless};
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::{Finding, Layer, MemberKey, OutageRole, Pane, RuleId};
 use crate::diagnose::repair::{copy_first, repair_evidence, started_members};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, local_member};
@@ -81,25 +81,25 @@ fn explains(cause: &Finding, effect: &Finding, _: &ClusterView) -> bool {
     }
 }
 
-fn member_down(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let view = input.view;
-    let Some(etcd) = view.local_etcd.as_deref() else { return };
-    let Some(cause) = find_cause(view, etcd) else { return };
+fn member_down(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let evidence = input.evidence;
+    let Some(etcd) = evidence.local_etcd.as_deref() else { return };
+    let Some(cause) = find_cause(evidence, etcd) else { return };
     // The repair of any cause ends with a start, and the leader can then overwrite the data.
-    let next = match LocalRepair::choose(view) {
+    let next = match LocalRepair::choose(evidence) {
         Some(repair) => copy_first(&repair.evidence, &repair.choice.repair, cause.next),
         None => cause.next,
     };
-    let row = view.row_of(etcd);
-    let line = sentence!("{} {}", local_member(view, etcd), cause.text);
+    let row = evidence.row_of(etcd);
+    let line = sentence!("{} {}", local_member(evidence, etcd), cause.text);
     let f = found.add(Severity::Critical, row.and_then(|m| m.id), line, next);
-    f.members = view.members.iter().filter(|m| is_row_of(view, etcd, m)).map(MemberKey::of).collect();
+    f.members = evidence.members.iter().filter(|m| is_row_of(evidence, etcd, m)).map(MemberKey::of).collect();
     f.observations.extend(cause.observation);
     f.observations.extend(etcd.error_context.iter().map(Sentence::from));
     f.settings = cause.settings;
     match row {
         Some(row) => f.add_evidence(row.state_with_detail()),
-        None => f.members.push(MemberKey::Label(view.label_of_name(etcd.name.raw()))),
+        None => f.members.push(MemberKey::Label(evidence.label_of_name(etcd.name.raw()))),
     }
     match &etcd.log {
         Some(log) => {
@@ -109,7 +109,7 @@ fn member_down(input: &Evidence<'_>, found: &mut FindingCollector) {
         }
         None => f.add_evidence("no log of etcd was found"),
     }
-    add_host_evidence(f, view, etcd);
+    add_host_evidence(f, evidence, etcd);
     let is_disk_full = f.cause == Some(Cause::DiskFull);
     add_large_files(
         f,
@@ -117,84 +117,84 @@ fn member_down(input: &Evidence<'_>, found: &mut FindingCollector) {
     );
 }
 
-fn find_cause(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
-    let Some(row) = view.row_of(etcd) else {
+fn find_cause(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
+    let Some(row) = evidence.row_of(etcd) else {
         // Files that the user has named have no row.
-        return cause_without_response(view, etcd);
+        return cause_without_response(evidence, etcd);
     };
     if !row.state.has_failed() {
-        return cause_while_healthy(view, etcd);
+        return cause_while_healthy(evidence, etcd);
     }
     if row.state.is_responding() {
-        return cause_without_leader(view, etcd);
+        return cause_without_leader(evidence, etcd);
     }
-    cause_without_response(view, etcd)
+    cause_without_response(evidence, etcd)
 }
 
 /// The response can come from another etcd at its port, and a restore can have left the control plane down.
-fn cause_while_healthy(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
-    blocking_process(view, etcd).or_else(|| interrupted_restore(view, etcd))
+fn cause_while_healthy(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
+    blocking_process(evidence, etcd).or_else(|| interrupted_restore(evidence, etcd))
 }
 
-fn cause_without_leader(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
-    if let Some(cause) = blocking_process(view, etcd) {
+fn cause_without_leader(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
+    if let Some(cause) = blocking_process(evidence, etcd) {
         return Some(cause);
     }
-    if let Some(cause) = wrong_data(view, etcd) {
+    if let Some(cause) = wrong_data(evidence, etcd) {
         return Some(cause);
     }
-    if let Some(cause) = wrong_setting(view, etcd) {
+    if let Some(cause) = wrong_setting(evidence, etcd) {
         return Some(cause);
     }
-    if let Some(cause) = failed_join(view, etcd) {
+    if let Some(cause) = failed_join(evidence, etcd) {
         return Some(cause);
     }
-    interrupted_restore(view, etcd)
+    interrupted_restore(evidence, etcd)
 }
 
-fn cause_without_response(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
+fn cause_without_response(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
     if let Some(cause) = hung_file(etcd) {
         return Some(cause);
     }
     // These two come before the causes whose repair is a start: the member must not start with this data.
-    if let Some(cause) = interrupted_restore(view, etcd) {
+    if let Some(cause) = interrupted_restore(evidence, etcd) {
         return Some(cause);
     }
-    if let Some(cause) = wrong_data(view, etcd) {
+    if let Some(cause) = wrong_data(evidence, etcd) {
         return Some(cause);
     }
     if let Some(cause) = container_problem(etcd) {
         return Some(cause);
     }
-    if let Some(cause) = invalid_definition(view, etcd) {
+    if let Some(cause) = invalid_definition(evidence, etcd) {
         return Some(cause);
     }
-    if let Some(cause) = blocking_process(view, etcd) {
+    if let Some(cause) = blocking_process(evidence, etcd) {
         return Some(cause);
     }
-    if let Some(cause) = failed_start(view, etcd) {
+    if let Some(cause) = failed_start(evidence, etcd) {
         return Some(cause);
     }
-    if let Some(cause) = oom_kill(view, etcd) {
+    if let Some(cause) = oom_kill(evidence, etcd) {
         return Some(cause);
     }
-    if let Some(cause) = wrong_setting(view, etcd) {
+    if let Some(cause) = wrong_setting(evidence, etcd) {
         return Some(cause);
     }
-    if !is_known_not_to_run(view, etcd) {
-        return failed_join(view, etcd);
+    if !is_known_not_to_run(evidence, etcd) {
+        return failed_join(evidence, etcd);
     }
     // The kubelet stops a pod that does not become ready, and starts it again minutes later.
     if etcd.installation.is_active_static_pod()
-        && let Some(cause) = failed_join(view, etcd)
+        && let Some(cause) = failed_join(evidence, etcd)
     {
         return Some(cause);
     }
-    Some(explain_missing_process(view, etcd))
+    Some(explain_missing_process(evidence, etcd))
 }
 
 /// For a member that does not respond. etcdtop may not see its process, so a second sign is needed.
-fn is_known_not_to_run(view: &ClusterEvidence, etcd: &LocalEtcd) -> bool {
+fn is_known_not_to_run(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> bool {
     if etcd.has_process() {
         return false;
     }
@@ -202,7 +202,7 @@ fn is_known_not_to_run(view: &ClusterEvidence, etcd: &LocalEtcd) -> bool {
     if !etcd.containers.is_empty() {
         return true;
     }
-    match view.row_of(etcd).map(|m| m.state) {
+    match evidence.row_of(etcd).map(|m| m.state) {
         Some(MemberState::Refused) => true,
         // During `kubeadm join`, the kubelet starts the new member by itself.
         Some(MemberState::Unstarted) => !etcd.installation.is_active_static_pod(),
@@ -222,11 +222,11 @@ fn container_problem(etcd: &LocalEtcd) -> Option<LocalCause> {
     Some(LocalCause::new(text, next))
 }
 
-fn invalid_definition(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
+fn invalid_definition(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
     let error = etcd.definition_error()?;
     let correct = Change::new("correct that file").measured();
     let next = if etcd.installation.unit.is_some() {
-        then_start(view, etcd, correct)
+        then_start(evidence, etcd, correct)
     } else if etcd.installation.kind.is_managed() {
         // A server whose data is missing can start an empty cluster, and its data was not inspected.
         correct.then(diagnose_again())
@@ -236,7 +236,7 @@ fn invalid_definition(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalC
     Some(LocalCause::new(format!("does not run: {error}"), next))
 }
 
-fn blocking_process(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
+fn blocking_process(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
     // The step stops the blocker, which may have the last copy of a deleted db.
     if etcd.has_deleted_db() {
         return None;
@@ -245,32 +245,32 @@ fn blocking_process(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCau
     let next = if blocker.cause == Cause::DbLocked && etcd.has_process() {
         blocker.advice().then(harmless!("wait until etcd continues"))
     } else {
-        then_start(view, etcd, blocker.advice())
+        then_start(evidence, etcd, blocker.advice())
     };
     Some(LocalCause::new(format!("does not start: {blocker}"), next))
 }
 
 /// Returns whether the member of this host has a problem that a finding about its restarts would hide.
-pub fn needs_repair(view: &ClusterEvidence) -> bool {
-    let Some(etcd) = view.local_etcd.as_deref() else { return false };
-    find_cause(view, etcd).is_some_and(|cause| !cause.is_one_exit || needs_care(view, etcd))
+pub fn needs_repair(evidence: &ClusterEvidence) -> bool {
+    let Some(etcd) = evidence.local_etcd.as_deref() else { return false };
+    find_cause(evidence, etcd).is_some_and(|cause| !cause.is_one_exit || needs_care(evidence, etcd))
 }
 
 /// Returns whether the finding covers a row.
 /// A member that has never joined has a second row, for its endpoint.
-fn is_row_of(view: &ClusterEvidence, etcd: &LocalEtcd, m: &MemberView) -> bool {
-    let is_own_row = view.row_of(etcd).is_some_and(|row| std::ptr::eq(row, m));
+fn is_row_of(evidence: &ClusterEvidence, etcd: &LocalEtcd, m: &MemberView) -> bool {
+    let is_own_row = evidence.row_of(etcd).is_some_and(|row| std::ptr::eq(row, m));
     let has_old_url = etcd.peering.old_url.as_ref().is_some_and(|url| m.peer_urls.contains(url));
     if is_own_row || has_old_url || m.has_endpoint_of(etcd) {
         return true;
     }
     // The settings can still name the members from before a recovery. They must get no finding that starts
     // them, because the old cluster would return.
-    !m.listed && has_no_other_members(view)
+    !m.listed && has_no_other_members(evidence)
 }
 
-fn has_no_other_members(view: &ClusterEvidence) -> bool {
-    repair_evidence(view).is_some_and(|evidence| started_members(&evidence).next().is_none())
+fn has_no_other_members(evidence: &ClusterEvidence) -> bool {
+    repair_evidence(evidence).is_some_and(|facts| started_members(&facts).next().is_none())
 }
 
 fn add_log_evidence(f: &mut Finding, etcd: &LocalEtcd, log: &LogReport) {
@@ -291,14 +291,14 @@ fn add_log_evidence(f: &mut Finding, etcd: &LocalEtcd, log: &LogReport) {
     }
 }
 
-fn add_host_evidence(f: &mut Finding, view: &ClusterEvidence, etcd: &LocalEtcd) {
+fn add_host_evidence(f: &mut Finding, evidence: &ClusterEvidence, etcd: &LocalEtcd) {
     if let Some(unit) = etcd.supervisor() {
         f.add_evidence(unit.describe());
     }
     if let Some(report) = &etcd.storage.report {
         f.extend_evidence(report.describe());
     }
-    for probe in &view.peer_probes {
+    for probe in &evidence.peer_probes {
         f.add_evidence(format!("peer URL {}: {}", probe.url, probe.state));
     }
     if let Some(kills) = etcd.obstacles.oom_kills {

@@ -28,7 +28,7 @@ use crate::advice::causes::more_memory_advice;
 use crate::advice::change::Change;
 use crate::advice::local_etcd::oom_advice;
 use crate::advice::next_step::NextStep;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::life::{Episode, Life, LifeStage};
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::{Finding, Layer, Pane, RuleId};
@@ -149,7 +149,7 @@ impl JudgedLog<'_> {
     /// Returns whether the member serves, and has run far beyond the point where `runs` have failed.
     fn has_outlasted(&self, newest: &EtcdRun, runs: &[EtcdRun]) -> bool {
         // The journal is read rarely. The poll shows that the member still serves.
-        let uptime = time_between(newest.started_at, self.input.view.at);
+        let uptime = time_between(newest.started_at, self.input.evidence.at);
         self.is_healthy()
             && newest.end.is_none()
             && runs.iter().take(2).all(|run| run.end == Some(StopKind::Error) && uptime > 3 * run.duration())
@@ -166,7 +166,7 @@ impl JudgedLog<'_> {
         let newest = self.all_runs().and_then(|mut all| all.pop()).filter(|run| run.end.is_none());
         if let Some((m, newest)) = self.member.filter(|m| m.state.is_healthy()).zip(newest) {
             // The journal is read rarely. The polls since then show that the member has not stopped.
-            let served_until = if m.since <= self.read_at { self.input.view.at } else { self.read_at };
+            let served_until = if m.since <= self.read_at { self.input.evidence.at } else { self.read_at };
             if time_between(newest.started_at, served_until) > overdue {
                 life.stage = LifeStage::Quiet;
             }
@@ -202,7 +202,7 @@ impl JudgedLog<'_> {
             newest.end = Some(StopKind::Unlogged);
         }
         // The etcd inside another program logs no signal.
-        if self.input.view.installation().row().embedded_in.is_some() {
+        if self.input.evidence.installation().row().embedded_in.is_some() {
             for run in runs.iter_mut().filter(|run| run.end == Some(StopKind::Unlogged)) {
                 run.end = Some(StopKind::Signal);
             }
@@ -242,8 +242,8 @@ impl JudgedLog<'_> {
 
     /// A restore stops etcd, and the kubelet may count that as a restart.
     fn restored_at(&self) -> Option<Timestamp> {
-        let view = self.input.view;
-        let etcd = view.local_etcd.as_deref().filter(|etcd| view.row_of(etcd) == self.member)?;
+        let evidence = self.input.evidence;
+        let etcd = evidence.local_etcd.as_deref().filter(|etcd| evidence.row_of(etcd) == self.member)?;
         Some(etcd.restores.last.as_ref()?.at)
     }
 
@@ -257,8 +257,10 @@ impl JudgedLog<'_> {
 
     /// Returns whether the restarts follow from a problem that another rule explains.
     fn has_deeper_cause(&self, last: &EtcdRun) -> bool {
-        let view = self.input.view;
-        if self.member.is_none_or(|m| view.local_etcd_of(m).is_some()) && member_down::needs_repair(view) {
+        let evidence = self.input.evidence;
+        if self.member.is_none_or(|m| evidence.local_etcd_of(m).is_some())
+            && member_down::needs_repair(evidence)
+        {
             return true;
         }
         if self.is_healthy() {
@@ -290,12 +292,12 @@ impl JudgedLog<'_> {
 
     fn pod(&self) -> Option<&PodReport> {
         let m = self.member?;
-        self.input.view.pod_report_of(m).or_else(|| self.input.view.known_log(m)?.pod.as_ref())
+        self.input.evidence.pod_report_of(m).or_else(|| self.input.evidence.known_log(m)?.pod.as_ref())
     }
 
     fn is_out_of_memory(&self, last: &EtcdRun) -> bool {
-        let inspected = self.member.and_then(|m| self.input.view.local_etcd_of(m)?.obstacles.oom_kills);
-        let followed = self.member.and_then(|m| self.input.view.known_log(m)?.oom_kills);
+        let inspected = self.member.and_then(|m| self.input.evidence.local_etcd_of(m)?.obstacles.oom_kills);
+        let followed = self.member.and_then(|m| self.input.evidence.known_log(m)?.oom_kills);
         if inspected.into_iter().chain(followed).any(|kills| kills.last_at >= last.started_at) {
             return true;
         }
@@ -313,7 +315,7 @@ impl JudgedLog<'_> {
             return self.explain_failures();
         }
         if self.is_oom_killed(last) {
-            let limit = self.member.and_then(|m| self.input.view.known_host(m)?.memory_limit.ok()?);
+            let limit = self.member.and_then(|m| self.input.evidence.known_host(m)?.memory_limit.ok()?);
             let limit = limit.map_or_default(|limit| format!(" (memory limit {limit})"));
             return (
                 format!("is OOM-killed repeatedly{limit}"),
@@ -353,7 +355,7 @@ impl JudgedLog<'_> {
     }
 }
 
-fn restart_loops(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn restart_loops(input: &RuleInput<'_>, found: &mut FindingCollector) {
     for log in JudgedLog::all(input) {
         if let Some(runs) = log.find_loop()
             && !log.has_deeper_cause(&runs[0])
@@ -423,7 +425,7 @@ pub fn add_last_errors(log: &JudgedLog<'_>, finding: &mut Finding) {
     let lines =
         errors.iter().map(|entry| sentence!("before its last exit: {}", Part::Quote(entry.text.clone())));
     // The last errors of a local member that is down have a table of their own.
-    if !log.member.is_some_and(|m| log.input.view.is_local(m) && !m.state.is_healthy()) {
+    if !log.member.is_some_and(|m| log.input.evidence.is_local(m) && !m.state.is_healthy()) {
         finding.observations.extend(lines);
     }
     let known = errors.iter().filter_map(|entry| entry.cause).rfind(|cause| *cause != Cause::Internal);

@@ -13,7 +13,7 @@
 
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::NextStep;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::{MemberKey, RuleId};
 use crate::diagnose::rules::quorum::pod;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, details};
@@ -60,9 +60,9 @@ fn use_client_urls() -> NextStep {
     harmless!("use --endpoints with the members' client URLs")
 }
 
-fn shared_endpoints(input: &Evidence<'_>, found: &mut FindingCollector) {
-    report_proxies(input.view, found);
-    report_load_balancers(input.view, found);
+fn shared_endpoints(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    report_proxies(input.evidence, found);
+    report_load_balancers(input.evidence, found);
 }
 
 fn report_proxies(view: &ClusterView, found: &mut FindingCollector) {
@@ -76,17 +76,17 @@ fn report_proxies(view: &ClusterView, found: &mut FindingCollector) {
     }
 }
 
-fn report_load_balancers(view: &ClusterEvidence, found: &mut FindingCollector) {
-    let hidden = Part::members(view.out_of_reach());
+fn report_load_balancers(evidence: &ClusterEvidence, found: &mut FindingCollector) {
+    let hidden = Part::members(evidence.out_of_reach());
     if hidden.is_empty() {
         return;
     }
     // With `--metrics-url`, the metrics of another member prove nothing about the endpoint.
-    let has_metrics_url = view.connection.etcdtop.iter().any(|flag| flag.name == "metrics_url");
-    for m in view.responding() {
+    let has_metrics_url = evidence.connection.etcdtop.iter().any(|flag| flag.name == "metrics_url");
+    for m in evidence.responding() {
         let Some(endpoint) = &m.endpoint else { continue };
         let is_balancer = m.has_shared_endpoint && !has_metrics_url;
-        let is_advertised = is_advertised_by_several(view, endpoint);
+        let is_advertised = is_advertised_by_several(evidence, endpoint);
         let line = if is_balancer {
             sentence!("several members answer at {endpoint}, so it is a load balancer: it hides {}", &hidden)
         } else if is_advertised {
@@ -156,42 +156,44 @@ const MAY_BE_DOWN: ReachCase = ReachCase {
     subject: "unknown",
 };
 
-fn out_of_reach(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let view = input.view;
+fn out_of_reach(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let evidence = input.evidence;
     // If kubectl reaches no pod, the rule `unreachable` says why.
-    if kubectl_remedy(view).is_some() && !view.has_responses() {
+    if kubectl_remedy(evidence).is_some() && !evidence.has_responses() {
         return;
     }
-    withheld_password(view, found);
-    if view.is_from_prometheus {
-        report_out_of_reach(view, &RUNS_WITHOUT_METRICS, found);
+    withheld_password(evidence, found);
+    if evidence.is_from_prometheus {
+        report_out_of_reach(evidence, &RUNS_WITHOUT_METRICS, found);
         return;
     }
-    let are_hidden_members_normal = view.installation().row().hidden_members.is_some();
+    let are_hidden_members_normal = evidence.installation().row().hidden_members.is_some();
     if !are_hidden_members_normal {
-        report_out_of_reach(view, &RUNS, found);
+        report_out_of_reach(evidence, &RUNS, found);
     }
-    report_out_of_reach(view, &MAY_BE_DOWN, found);
+    report_out_of_reach(evidence, &MAY_BE_DOWN, found);
 }
 
 fn kubectl_remedy(view: &ClusterView) -> Option<NextStep> {
     view.unreached_pod()?.remedy_advice()
 }
 
-fn report_out_of_reach(view: &ClusterEvidence, case: &ReachCase, found: &mut FindingCollector) {
-    let remedy = kubectl_remedy(view);
-    let mut members: Vec<_> =
-        view.out_of_reach().filter(|m| !m.is_password_withheld && m.has_peers == case.has_peers).collect();
+fn report_out_of_reach(evidence: &ClusterEvidence, case: &ReachCase, found: &mut FindingCollector) {
+    let remedy = kubectl_remedy(evidence);
+    let mut members: Vec<_> = evidence
+        .out_of_reach()
+        .filter(|m| !m.is_password_withheld && m.has_peers == case.has_peers)
+        .collect();
     if remedy.is_none() {
-        members.retain(|m| !has_only_local_urls(view, m));
+        members.retain(|m| !has_only_local_urls(evidence, m));
     }
     if members.is_empty() {
         return;
     }
     let names = Part::members(members.iter().copied());
     let line = sentence!("{}{}{}", case.before_names, &names, case.after_names);
-    let finding = found.add(case.severity, None, line, remedy.unwrap_or_else(|| (case.next)(view)));
-    if view.is_from_prometheus {
+    let finding = found.add(case.severity, None, line, remedy.unwrap_or_else(|| (case.next)(evidence)));
+    if evidence.is_from_prometheus {
         finding.past_statement = sentence!("Prometheus had no metrics of {}", names);
     }
     finding.key.subject = Some(case.subject.into());
@@ -217,11 +219,11 @@ fn has_only_local_urls(evidence: &ClusterEvidence, m: &MemberView) -> bool {
     m.has_peers == Some(true) && count > 0 && count == m.client_urls.len()
 }
 
-fn other_cluster(input: &Evidence<'_>, found: &mut FindingCollector) {
-    for conflict in &input.view.conflicts {
+fn other_cluster(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    for conflict in &input.evidence.conflicts {
         if let Conflict::OtherCluster { endpoint, .. } = conflict {
-            let line = conflict_line(input.view, conflict);
-            let f = found.add(Severity::Critical, None, line, input.view.other_cluster_advice());
+            let line = conflict_line(input.evidence, conflict);
+            let f = found.add(Severity::Critical, None, line, input.evidence.other_cluster_advice());
             f.past_statement = format!("{endpoint} belonged to another cluster").into();
             f.key.subject = Some(endpoint.to_string());
             f.conflict = Some(conflict.clone());
@@ -229,14 +231,14 @@ fn other_cluster(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
 }
 
-fn stray_endpoints(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let view = input.view;
+fn stray_endpoints(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let evidence = input.evidence;
     other_cluster(input, found);
-    for m in view.members.iter().filter(|m| view.is_unmatched_endpoint(m)) {
+    for m in evidence.members.iter().filter(|m| evidence.is_unmatched_endpoint(m)) {
         match m.state {
             MemberState::Connecting => {}
             MemberState::Removed => report_removed_member(m, found),
-            _ => report_unmatched_endpoint(view, m, found),
+            _ => report_unmatched_endpoint(evidence, m, found),
         }
     }
 }
@@ -248,24 +250,24 @@ fn report_removed_member(m: &MemberView, found: &mut FindingCollector) {
     finding.past_statement = sentence!("{} still ran after its removal", m);
 }
 
-fn report_unmatched_endpoint(view: &ClusterEvidence, m: &MemberView, found: &mut FindingCollector) {
+fn report_unmatched_endpoint(evidence: &ClusterEvidence, m: &MemberView, found: &mut FindingCollector) {
     // The member of that container has a finding of its own.
-    if let Some(container) = view.container_of(m)
-        && view.members.iter().any(|member| member.peer_urls == container.peer_urls)
+    if let Some(container) = evidence.container_of(m)
+        && evidence.members.iter().any(|member| member.peer_urls == container.peer_urls)
     {
         return;
     }
     // So has the member of this host, if it should listen there.
-    if let Some((etcd, own)) = view.local_row()
+    if let Some((etcd, own)) = evidence.local_row()
         && !own.state.is_responding()
         && (own == m || m.endpoint.as_ref().is_some_and(|endpoint| etcd.serves_on_loopback(endpoint)))
     {
         return;
     }
-    let has_exited = view.pod_report_of(m).is_some_and(|pod| pod.last_exit.is_some());
-    let (state, observation, next) = match pod::find_cause(view, m) {
+    let has_exited = evidence.pod_report_of(m).is_some_and(|pod| pod.last_exit.is_some());
+    let (state, observation, next) = match pod::find_cause(evidence, m) {
         Some(cause) if has_exited => (format!("and {}", cause.text), cause.observation, cause.next),
-        _ => (m.state_with_detail(), None, advise_on_unmatched_endpoint(view, m)),
+        _ => (m.state_with_detail(), None, advise_on_unmatched_endpoint(evidence, m)),
     };
     let finding = found.add(Severity::Warning, None, sentence!("{} belongs to no member, {state}", m), next);
     finding.observations.extend(observation);
@@ -274,18 +276,18 @@ fn report_unmatched_endpoint(view: &ClusterEvidence, m: &MemberView, found: &mut
     finding.members = vec![MemberKey::of(m)];
 }
 
-fn advise_on_unmatched_endpoint(view: &ClusterEvidence, m: &MemberView) -> NextStep {
+fn advise_on_unmatched_endpoint(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
     if m.is_in_pod() {
         return harmless!("wait until it has joined")
             .then(harmless!("try again").only_if("if the pod was removed"));
     }
-    if view.container_of(m).is_some() {
+    if evidence.container_of(m).is_some() {
         return Change::new("add it as a member")
             .only_if("if you need it")
             .then(Change::new("remove its container").only_if("if you need neither it nor its data"));
     }
     // A new member reports its client URLs at its first start.
-    let condition = if view.has_member_in(MemberState::Unstarted) {
+    let condition = if evidence.has_member_in(MemberState::Unstarted) {
         "unless this is the endpoint of the new member"
     } else {
         "unless this is another address of a member"

@@ -12,7 +12,7 @@ use itertools::Itertools;
 use crate::advice::change::{Change, harmless};
 use crate::advice::network::{name_advice, open_port_advice};
 use crate::advice::next_step::NextStep;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::{Finding, Layer, MemberKey, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
@@ -50,7 +50,7 @@ pub const RULES: &[Rule] = &[
 ];
 
 /// Returns `None` for a call during planned work.
-fn outcome_of(input: &Evidence<'_>, m: &MemberView) -> Option<LeaseOutcome> {
+fn outcome_of(input: &RuleInput<'_>, m: &MemberView) -> Option<LeaseOutcome> {
     let call = m.lease_call?;
     if call.outcome.has_problem() && input.timeline.has_operation_at(call.at) {
         return None;
@@ -59,14 +59,14 @@ fn outcome_of(input: &Evidence<'_>, m: &MemberView) -> Option<LeaseOutcome> {
 }
 
 /// The leader's own call does not use the network.
-fn followers<'a>(input: &Evidence<'a>) -> impl Iterator<Item = &'a MemberView> + use<'a> {
-    let view = input.view;
-    view.voters().filter(move |m| m.id != view.leader)
+fn followers<'a>(input: &RuleInput<'a>) -> impl Iterator<Item = &'a MemberView> + use<'a> {
+    let evidence = input.evidence;
+    evidence.voters().filter(move |m| m.id != evidence.leader)
 }
 
 /// Returns whether each follower of a finding has a result.
-fn is_measured(finding: &Finding, input: &Evidence<'_>) -> bool {
-    let ends = finding.members.iter().chain(&finding.peers).filter_map(|key| key.find(input.view));
+fn is_measured(finding: &Finding, input: &RuleInput<'_>) -> bool {
+    let ends = finding.members.iter().chain(&finding.peers).filter_map(|key| key.find(input.evidence));
     let mut voters = ends.filter(|m| m.is_voter() && m.state.is_healthy());
     voters.all(|m| outcome_of(input, m).is_some_and(|outcome| outcome != LeaseOutcome::Unknown))
 }
@@ -80,12 +80,12 @@ fn peer_url(m: &MemberView) -> Option<Endpoint> {
 }
 
 /// Only the host of a member can test its way to a peer.
-fn on_host_of(input: &Evidence<'_>, m: &MemberView, steps: NextStep) -> NextStep {
-    if input.view.is_local(m) { steps } else { steps.on(NamedMember::of(m)) }
+fn on_host_of(input: &RuleInput<'_>, m: &MemberView, steps: NextStep) -> NextStep {
+    if input.evidence.is_local(m) { steps } else { steps.on(NamedMember::of(m)) }
 }
 
-fn failed_paths(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let Some(leader) = input.view.leader.and_then(|id| input.view.member(id)) else { return };
+fn failed_paths(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let Some(leader) = input.evidence.leader.and_then(|id| input.evidence.member(id)) else { return };
     let failed =
         followers(input).filter(|m| outcome_of(input, m) == Some(LeaseOutcome::Failed)).collect_vec();
     let Some(first) = failed.first() else { return };
@@ -123,21 +123,21 @@ fn advise_on_failure(leader: &MemberView) -> NextStep {
 }
 
 /// Prometheus has only etcd's own value, which is no measurement of now.
-fn note_slow_round_trip(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn note_slow_round_trip(input: &RuleInput<'_>, found: &mut FindingCollector) {
     let known = input.signals.iter().filter(|r| r.signal.is_round_trip() && !r.is_since_start);
     if let Some(worst) = known.max_by(|a, b| a.number().total_cmp(&b.number()))
         && worst.number() > SLOW_ROUND_TRIP.as_secs_f64()
     {
         let next = harmless!("measure the latency between these members, for example with ping");
-        found.add(Severity::Note, None, worst.describe_with_member(input.view), next);
+        found.add(Severity::Note, None, worst.describe_with_member(input.evidence), next);
     }
 }
 
-fn slow_paths(input: &Evidence<'_>, found: &mut FindingCollector) {
-    if input.view.is_from_prometheus {
+fn slow_paths(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    if input.evidence.is_from_prometheus {
         return note_slow_round_trip(input, found);
     }
-    let Some(leader) = input.view.leader.and_then(|id| input.view.member(id)) else { return };
+    let Some(leader) = input.evidence.leader.and_then(|id| input.evidence.member(id)) else { return };
     let mut measured: Vec<(&MemberView, Duration)> = Vec::new();
     for m in followers(input) {
         if let Some(LeaseOutcome::Answered(time)) = outcome_of(input, m) {
@@ -175,7 +175,7 @@ fn slow_paths(input: &Evidence<'_>, found: &mut FindingCollector) {
     f.cause = Some(Cause::SlowNetwork);
     // If all paths are slow, the cause can be the leader.
     if has_fast_path {
-        f.add_effect_of_slow_followers(input.view, slow_voters);
+        f.add_effect_of_slow_followers(input.evidence, slow_voters);
     }
     f.measurement = Some(Measurement::new(time.as_secs_f64(), SLOW_ROUND_TRIP.as_secs_f64(), Unit::Seconds));
     for (m, time) in measured {

@@ -1,7 +1,7 @@
 //! The rule about missing `/metrics`.
 
 use crate::advice::change::harmless;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::{Onset, Pane, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::{Part, Quota, Severity, sentence};
@@ -18,17 +18,17 @@ pub const RULES: &[Rule] = &[Rule {
     ..Rule::DEFAULT
 }];
 
-fn missing(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn missing(input: &RuleInput<'_>, found: &mut FindingCollector) {
     // A setting, not a fault. `diagnose` names these members as not checked.
-    let is_intended = input.view.installation().row().metrics_url.is_some()
-        || input.view.responding().any(|m| m.metrics.is_some());
-    let failing = input.view.responding().filter(|m| m.metrics_error.is_some());
+    let is_intended = input.evidence.installation().row().metrics_url.is_some()
+        || input.evidence.responding().any(|m| m.metrics.is_some());
+    let failing = input.evidence.responding().filter(|m| m.metrics_error.is_some());
     let without: Vec<_> = failing.filter(|m| !(is_intended && m.serves_only_grpc())).collect();
     let Some(m) = without.first() else { return };
     let reason = m.metrics_error.as_ref().map_or_default(ToString::to_string);
     let quota =
         if without.iter().any(|m| m.quota() == Quota::Unknown) { "; the quota is unknown" } else { "" };
-    let place = Part::place(input.view, without.iter().copied());
+    let place = Part::place(input.evidence, without.iter().copied());
     let line = sentence!("no /metrics{}: {reason}{}", place, quota);
     let next = if m.serves_only_grpc() {
         harmless!("use --metrics-url with etcd's --listen-client-http-urls, and * for the host")

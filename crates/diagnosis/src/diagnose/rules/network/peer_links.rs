@@ -32,7 +32,7 @@ pub struct LinkFault<'a> {
 
 /// The member of this host, while it runs.
 pub struct LinkedMember<'a> {
-    view: &'a ClusterEvidence,
+    evidence: &'a ClusterEvidence,
     etcd: &'a LocalEtcd,
     row: &'a MemberView,
 }
@@ -43,16 +43,20 @@ impl<'a> LinkedMember<'a> {
         if evidence.peer_links.is_empty() {
             return None;
         }
-        Some(Self { view: evidence, etcd, row })
+        Some(Self { evidence, etcd, row })
     }
 
     /// Returns its rows if it waits, and no link works.
     fn cut_off_rows(&self) -> Vec<&'a MemberView> {
-        if self.view.peer_links.iter().all(PeerLink::has_problem) { self.waiting_rows() } else { Vec::new() }
+        if self.evidence.peer_links.iter().all(PeerLink::has_problem) {
+            self.waiting_rows()
+        } else {
+            Vec::new()
+        }
     }
 
     fn waiting_rows(&self) -> Vec<&'a MemberView> {
-        self.view.members.iter().filter(|m| self.is_own_row(m) && is_waiting(m)).collect()
+        self.evidence.members.iter().filter(|m| self.is_own_row(m) && is_waiting(m)).collect()
     }
 
     /// A member that has never joined has a second row, for its endpoint.
@@ -78,7 +82,7 @@ impl<'a> LinkedMember<'a> {
         let route =
             with_route_test(harmless!("check the address and its route"), links.first()?.urls.first());
         let next = route.then(open_port_advice(&ports));
-        let line = sentence!("{}{}", local_member(self.view, self.etcd), text);
+        let line = sentence!("{}{}", local_member(self.evidence, self.etcd), text);
         Some(LinkFault { line, next, waiting, links })
     }
 
@@ -92,7 +96,7 @@ impl<'a> LinkedMember<'a> {
         let next = mtu_advice(first.traffic?.mtu, first.urls.first()?).then(
             Change::new("repair the firewalls or the network between these hosts").only_if("if it does"),
         );
-        let line = sentence!("{}{}", local_member(self.view, self.etcd), text);
+        let line = sentence!("{}{}", local_member(self.evidence, self.etcd), text);
         Some(LinkFault { line, next, waiting, links })
     }
 
@@ -110,7 +114,7 @@ impl<'a> LinkedMember<'a> {
         let url = Endpoint::parse(self.row.peer_urls.first().or(etcd.peer_urls.first())?.raw()).ok()?;
         let mut text = format!(" gets no connection at its peer URL {url}");
         let mut next = open_port_advice(&url.tcp_port()?.to_string());
-        let own_probe = self.view.peer_probes.iter().find(|probe| probe.is_own).map(|probe| probe.state);
+        let own_probe = self.evidence.peer_probes.iter().find(|probe| probe.is_own).map(|probe| probe.state);
         if self.lacks_address_of(&url) && own_probe != Some(PortState::Open) {
             text.push_str(": this host does not have that address");
             next = Change::new("correct that URL in the member list and in the settings of etcd")
@@ -121,7 +125,7 @@ impl<'a> LinkedMember<'a> {
         {
             return None;
         }
-        let line = sentence!("{}{}", local_member(self.view, etcd), text);
+        let line = sentence!("{}{}", local_member(self.evidence, etcd), text);
         Some(LinkFault { line, next, waiting, links: Vec::new() })
     }
 
@@ -138,7 +142,7 @@ impl<'a> LinkedMember<'a> {
     }
 
     fn links_where(&self, is_wanted: impl Fn(&PeerLink) -> bool) -> Vec<&'a PeerLink> {
-        self.view.peer_links.iter().filter(|link| is_wanted(link)).collect()
+        self.evidence.peer_links.iter().filter(|link| is_wanted(link)).collect()
     }
 
     /// Returns `None` if no member waits at either end. Then the links only get a mark.
@@ -152,7 +156,7 @@ impl<'a> LinkedMember<'a> {
     }
 
     fn peer(&self, link: &PeerLink) -> Option<&'a MemberView> {
-        let mut members = self.view.members.iter();
+        let mut members = self.evidence.members.iter();
         members.find(|m| link.leads_to(&m.peer_urls) || m.distinct_name.as_ref() == Some(&link.name))
     }
 
@@ -182,7 +186,7 @@ impl<'a> LinkedMember<'a> {
     fn describe(&self, links: &[&PeerLink]) -> String {
         let mut texts = links.iter().map(|link| match link.name.raw() {
             "" => format!("the peer {}", link.address),
-            name => format!("{} at {}", self.view.label_of_name(name), link.address),
+            name => format!("{} at {}", self.evidence.label_of_name(name), link.address),
         });
         texts.join(" and ")
     }

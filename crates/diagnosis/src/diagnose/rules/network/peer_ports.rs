@@ -17,7 +17,7 @@ use super::peer_links::LinkedMember;
 use crate::advice::change::{Change, harmless};
 use crate::advice::network::{listener_advice, name_advice, open_port_advice, with_route_test};
 use crate::advice::next_step::NextStep;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::{Finding, Layer, MemberKey, Onset, OutageRole, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::host::local_etcd::{CertificateFile, CertificateRole, LocalEtcd};
@@ -101,17 +101,17 @@ fn add<'f>(
 }
 
 /// The line and the steps are about the first member with a wrong certificate.
-fn wrong_certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let view = input.view;
-    let faulty = with_wrong_certificate(view);
+fn wrong_certificates(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let evidence = input.evidence;
+    let faulty = with_wrong_certificate(evidence);
     let Some(first) = faulty.first() else { return };
-    let (mut line, next) = match own_certificate_file(view, first.probe) {
-        Some(file) => describe_own_certificate(view, first.probe, file),
-        None => describe_remote_certificate(view, first),
+    let (mut line, next) = match own_certificate_file(evidence, first.probe) {
+        Some(file) => describe_own_certificate(evidence, first.probe, file),
+        None => describe_remote_certificate(evidence, first),
     };
-    let affected = MemberGroup::new(view, faulty.iter().map(ProbedMember::name));
+    let affected = MemberGroup::new(evidence, faulty.iter().map(ProbedMember::name));
     line.extend_to(affected.clone());
-    let f = add(found, view, &faulty, line, next);
+    let f = add(found, evidence, &faulty, line, next);
     if faulty.iter().any(|m| m.probe.is_own) {
         f.settings.push("peer-cert-file".into());
     }
@@ -119,19 +119,19 @@ fn wrong_certificates(input: &Evidence<'_>, found: &mut FindingCollector) {
     f.past_statement = sentence!("the peer certificate {verb} wrong{}", Part::Place(affected));
 }
 
-fn own_certificate_file<'a>(view: &'a ClusterEvidence, probe: &PeerProbe) -> Option<&'a CertificateFile> {
+fn own_certificate_file<'a>(evidence: &'a ClusterEvidence, probe: &PeerProbe) -> Option<&'a CertificateFile> {
     if !probe.is_own {
         return None;
     }
-    view.local_etcd.as_ref()?.certificates.iter().find(|file| file.role == CertificateRole::Peer)
+    evidence.local_etcd.as_ref()?.certificates.iter().find(|file| file.role == CertificateRole::Peer)
 }
 
 fn describe_own_certificate(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     probe: &PeerProbe,
     file: &CertificateFile,
 ) -> (Sentence, NextStep) {
-    let installation = view.installation();
+    let installation = evidence.installation();
     if let Some(CertificateState::Expired(at)) = probe.certificate {
         let line = format!("the peer certificate {} expired on {}", file.path, at.strftime("%F"));
         return (line.into(), installation.file_renewal_advice(file).measured());
@@ -141,8 +141,8 @@ fn describe_own_certificate(
     (line.into(), installation.peer_certificate_advice(file, &host).measured())
 }
 
-fn describe_remote_certificate(view: &ClusterEvidence, m: &ProbedMember<'_>) -> (Sentence, NextStep) {
-    let diagnose = view.installation().diagnose_advice("its host").only_if("if that is not enough");
+fn describe_remote_certificate(evidence: &ClusterEvidence, m: &ProbedMember<'_>) -> (Sentence, NextStep) {
+    let diagnose = evidence.installation().diagnose_advice("its host").only_if("if that is not enough");
     if let Some(CertificateState::Expired(at)) = m.probe.certificate {
         let line =
             sentence!("the peer certificate of {} expired on {}", m.name(), at.strftime("%F").to_string());
@@ -156,23 +156,23 @@ fn describe_remote_certificate(view: &ClusterEvidence, m: &ProbedMember<'_>) -> 
         let condition = format!("its peer URL is {}", m.probe.url);
         return (
             line,
-            view.installation().diagnose_advice("its host").then(issue.continue_only_if(condition)),
+            evidence.installation().diagnose_advice("its host").then(issue.continue_only_if(condition)),
         );
     }
     (line, issue.measured().then(diagnose))
 }
 
-fn closed_ports(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let view = input.view;
-    let closed = with_closed_port(view);
+fn closed_ports(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let evidence = input.evidence;
+    let closed = with_closed_port(evidence);
     if closed.is_empty() {
-        broken_links(view, found);
+        broken_links(evidence, found);
         return;
     }
     for state in closed.iter().map(|m| m.probe.state).sorted().dedup() {
         let group = closed.iter().copied().filter(|m| m.probe.state == state).collect_vec();
-        let (line, next) = describe_failure(view, state, &group);
-        let f = add(found, view, &closed, line, next);
+        let (line, next) = describe_failure(evidence, state, &group);
+        let f = add(found, evidence, &closed, line, next);
         if !matches!(state, PortState::UnknownName | PortState::Loopback) {
             f.peer_addresses = group.iter().map(|m| m.probe.url.host_and_port()).collect();
         }
@@ -190,38 +190,38 @@ fn closed_ports(input: &Evidence<'_>, found: &mut FindingCollector) {
 }
 
 /// Returns the members whose closed peer port is a fault.
-fn with_closed_port(view: &ClusterEvidence) -> Vec<ProbedMember<'_>> {
-    if view.members.len() == 1 && view.local_etcd.is_none() {
+fn with_closed_port(evidence: &ClusterEvidence) -> Vec<ProbedMember<'_>> {
+    if evidence.members.len() == 1 && evidence.local_etcd.is_none() {
         return Vec::new();
     }
-    let all = probed(view);
-    let closed = all.iter().copied().filter(|m| is_closed(view, m)).collect_vec();
+    let all = probed(evidence);
+    let closed = all.iter().copied().filter(|m| is_closed(evidence, m)).collect_vec();
     let has_open_port = all.iter().any(|m| m.probe.state == PortState::Open);
     // Such a firewall is suspect only if each member runs, and none has a leader.
-    let may_be_firewall_for_members = !is_on_member(view) && !has_open_port;
-    if may_be_firewall_for_members && closed.len() != view.members.len() {
+    let may_be_firewall_for_members = !is_on_member(evidence) && !has_open_port;
+    if may_be_firewall_for_members && closed.len() != evidence.members.len() {
         return Vec::new();
     }
     closed
 }
 
-fn is_closed(view: &ClusterEvidence, m: &ProbedMember<'_>) -> bool {
+fn is_closed(evidence: &ClusterEvidence, m: &ProbedMember<'_>) -> bool {
     if m.probe.state == PortState::Open {
         return false;
     }
     if !m.probe.is_own {
-        return is_on_member(view) || m.row.may_wait_for_peers();
+        return is_on_member(evidence) || m.row.may_wait_for_peers();
     }
     // The rule `local_member_down` reports wrong settings, and an exit.
     let should_listen =
-        view.local_etcd.as_ref().is_none_or(|etcd| etcd.peering.listens_at_peer_url && !has_exited(etcd));
+        evidence.local_etcd.as_ref().is_none_or(|etcd| etcd.peering.listens_at_peer_url && !has_exited(etcd));
     // Only a refusal counts, because a host behind NAT may not reach its own public address.
     should_listen && m.probe.state == PortState::Refused
 }
 
 /// Returns whether the probes come from the host of a member that runs.
-fn is_on_member(view: &ClusterEvidence) -> bool {
-    probed(view).iter().any(|m| m.probe.is_own)
+fn is_on_member(evidence: &ClusterEvidence) -> bool {
+    probed(evidence).iter().any(|m| m.probe.is_own)
 }
 
 fn has_exited(etcd: &LocalEtcd) -> bool {

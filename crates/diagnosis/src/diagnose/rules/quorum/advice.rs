@@ -14,7 +14,7 @@
 use crate::advice::change::{Change, harmless};
 use crate::advice::network::{mtu_advice, power_advice};
 use crate::advice::next_step::{Action, NextStep};
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::repair::repair_evidence;
 use crate::diagnose::rules::data::split;
 use crate::diagnose::rules::rule::member_command;
@@ -24,21 +24,22 @@ use crate::model::{ClusterEvidence, Endpoint, MemberState, MemberView, Part, Sev
 
 /// A member that loads its data, or a learner that has not started, is a note. A voter that has not started
 /// is a warning. All other states are critical. In an outage, only that learner is still a note.
-pub fn severity_of(view: &ClusterEvidence, m: &MemberView) -> Severity {
+pub fn severity_of(evidence: &ClusterEvidence, m: &MemberView) -> Severity {
     match m.state {
         MemberState::Unstarted if m.learner => Severity::Note,
-        MemberState::Unstarted if !has_outage(view) => Severity::Warning,
-        MemberState::Starting if !has_outage(view) => Severity::Note,
+        MemberState::Unstarted if !has_outage(evidence) => Severity::Warning,
+        MemberState::Starting if !has_outage(evidence) => Severity::Note,
         _ => Severity::Critical,
     }
 }
 
 /// Returns `None` if the member needs no finding, or another finding covers its state.
 /// `host` is the name of its host in the steps.
-pub fn advise_on_member(input: &Evidence<'_>, m: &MemberView, host: &str) -> Option<NextStep> {
-    let view = input.view;
+pub fn advise_on_member(input: &RuleInput<'_>, m: &MemberView, host: &str) -> Option<NextStep> {
+    let evidence = input.evidence;
     // The finding about the outage has the reason already.
-    if view.members.iter().all(is_rejected) || (m.state == MemberState::NoLeader && has_outage(view)) {
+    if evidence.members.iter().all(is_rejected) || (m.state == MemberState::NoLeader && has_outage(evidence))
+    {
         return None;
     }
     let next = match m.state {
@@ -51,42 +52,44 @@ pub fn advise_on_member(input: &Evidence<'_>, m: &MemberView, host: &str) -> Opt
         | MemberState::Removed
         | MemberState::Slow => return None,
 
-        MemberState::Refused | MemberState::Unreachable if split::may_have_only_copy(view, m) => {
-            harmless!("do not start it").then(view.cause_advice(m))
+        MemberState::Refused | MemberState::Unreachable if split::may_have_only_copy(evidence, m) => {
+            harmless!("do not start it").then(evidence.cause_advice(m))
         }
-        MemberState::Refused if input.sources.is_lab => advise_on_refusal_in_lab(view, m),
-        MemberState::Refused => advise_on_refusal(view, m),
-        MemberState::Unreachable => advise_on_unreachable(view, m),
+        MemberState::Refused if input.sources.is_lab => advise_on_refusal_in_lab(evidence, m),
+        MemberState::Refused => advise_on_refusal(evidence, m),
+        MemberState::Unreachable => advise_on_unreachable(evidence, m),
 
-        MemberState::Hung | MemberState::Starting if has_outage(view) => advise_during_outage(view, m, host),
+        MemberState::Hung | MemberState::Starting if has_outage(evidence) => {
+            advise_during_outage(evidence, m, host)
+        }
         MemberState::Hung => advise_on_hung(input, m, host),
         MemberState::Starting => harmless!("wait: after a start, etcd first loads its data"),
-        MemberState::Restarting => view.cause_advice(m),
+        MemberState::Restarting => evidence.cause_advice(m),
 
-        MemberState::NoLeader => advise_on_missing_leader(view, m),
-        MemberState::Unstarted => advise_on_unstarted(view, m),
+        MemberState::NoLeader => advise_on_missing_leader(evidence, m),
+        MemberState::Unstarted => advise_on_unstarted(evidence, m),
         MemberState::Tls => check_certificates(),
         MemberState::Auth => harmless!("check --user and its role"),
         MemberState::Failing if !m.listed => harmless!("use --endpoints with a member's client URL instead"),
-        MemberState::Failing => view.installation_of(m).log_advice(),
+        MemberState::Failing => evidence.installation_of(m).log_advice(),
     };
     Some(next)
 }
 
-fn advise_on_refusal_in_lab(view: &ClusterEvidence, m: &MemberView) -> NextStep {
+fn advise_on_refusal_in_lab(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
     harmless!("start it, if it has its data")
         .by_action(Action::StartInLab)
-        .then(view.cause_advice(m).only_if("if it exits"))
+        .then(evidence.cause_advice(m).only_if("if it exits"))
 }
 
-fn advise_on_refusal(view: &ClusterEvidence, m: &MemberView) -> NextStep {
-    let installation = view.installation();
-    let find_cause = view.cause_advice(m);
+fn advise_on_refusal(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
+    let installation = evidence.installation();
+    let find_cause = evidence.cause_advice(m);
     if !installation.row().can_inspect_host {
         return find_cause;
     }
-    let is_outage = view.outage().is_some();
-    let is_on_this_host = !view.can_host_tell_more(m);
+    let is_outage = evidence.outage().is_some();
+    let is_on_this_host = !evidence.can_host_tell_more(m);
     if is_on_this_host {
         let start = if is_outage {
             harmless!("start etcd there if it has its data, and does not run")
@@ -112,26 +115,26 @@ fn advise_on_refusal(view: &ClusterEvidence, m: &MemberView) -> NextStep {
     check_and_start.then(help.only_if("if the host was reset"))
 }
 
-fn advise_on_unreachable(view: &ClusterEvidence, m: &MemberView) -> NextStep {
-    let find_cause = view.cause_advice(m);
-    if view.container_of(m).is_some() {
+fn advise_on_unreachable(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
+    let find_cause = evidence.cause_advice(m);
+    if evidence.container_of(m).is_some() {
         return find_cause;
     }
-    if view.is_from_prometheus {
+    if evidence.is_from_prometheus {
         return harmless!("check the cluster without Prometheus").then(find_cause.only_if("if that fails"));
     }
     if m.listed && m.client_urls.is_empty() {
         return find_cause.only_if("because it has never joined this cluster");
     }
     if is_closed_on_loopback(m) {
-        return advise_on_loopback(view, m);
+        return advise_on_loopback(evidence, m);
     }
     if let Some(remedy) = m.remedy_advice() {
         return remedy;
     }
-    let check = advise_on_silent_host(view, m);
+    let check = advise_on_silent_host(evidence, m);
     let is_lost_voter = m.is_voter() && m.has_peers == Some(false);
-    let can_be_removed = !has_outage(view) && view.installation_of(m).row().can_inspect_host;
+    let can_be_removed = !has_outage(evidence) && evidence.installation_of(m).row().can_inspect_host;
     if is_lost_voter && can_be_removed {
         return check.then(remove(m).only_if("if it is gone for good"));
     }
@@ -139,11 +142,11 @@ fn advise_on_unreachable(view: &ClusterEvidence, m: &MemberView) -> NextStep {
 }
 
 /// Returns the steps for a host that gives no reply. The likeliest cause is first.
-pub fn advise_on_silent_host(view: &ClusterEvidence, m: &MemberView) -> NextStep {
-    if view.seems_local(m) {
-        return view.cause_advice(m).then(m.unblock_advice());
+pub fn advise_on_silent_host(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
+    if evidence.seems_local(m) {
+        return evidence.cause_advice(m).then(m.unblock_advice());
     }
-    power_advice().then(view.cause_advice(m).only_if("if the host is on")).then(m.unblock_advice())
+    power_advice().then(evidence.cause_advice(m).only_if("if the host is on")).then(m.unblock_advice())
 }
 
 fn remove(m: &MemberView) -> Change {
@@ -151,59 +154,59 @@ fn remove(m: &MemberView) -> Change {
 }
 
 /// Returns the steps for a member that is hung or starting, while the cluster does not work.
-fn advise_during_outage(view: &ClusterEvidence, m: &MemberView, host: &str) -> NextStep {
-    let mut read_log = view.installation_of(m).log_advice();
-    if view.can_host_tell_more(m) {
+fn advise_during_outage(evidence: &ClusterEvidence, m: &MemberView, host: &str) -> NextStep {
+    let mut read_log = evidence.installation_of(m).log_advice();
+    if evidence.can_host_tell_more(m) {
         read_log = read_log.on(host);
     }
     if m.may_wait_for_peers() {
-        return advise_on_waiting(view).then(read_log);
+        return advise_on_waiting(evidence).then(read_log);
     }
     read_log
 }
 
 /// Returns the steps for a hung member of a cluster that works.
-fn advise_on_hung(input: &Evidence<'_>, m: &MemberView, host: &str) -> NextStep {
-    let view = input.view;
+fn advise_on_hung(input: &RuleInput<'_>, m: &MemberView, host: &str) -> NextStep {
+    let evidence = input.evidence;
     if input.history.is_in_maintenance() && input.timeline.has_operation_at(m.since) {
         return harmless!("wait, and do not restart it: the operation may keep its disk busy");
     }
-    let last_step = if view.may_need_hung_voters() {
+    let last_step = if evidence.may_need_hung_voters() {
         harmless!("do not restart it while the cluster has a leader: it may still vote")
     } else {
         // A proxy or lost packets look the same from another host.
         Change::new("restart this member").only_if("if it still does not respond on its own host")
     };
-    let installation = view.installation_of(m);
-    if view.can_host_tell_more(m) {
+    let installation = evidence.installation_of(m);
+    if evidence.can_host_tell_more(m) {
         return installation.diagnose_advice(host).then(last_step);
     }
     let mut next = installation.log_advice();
-    if m.may_wait_for_peers() && !view.peer_links.is_empty() {
-        next = next.then(advise_on_links(view));
+    if m.may_wait_for_peers() && !evidence.peer_links.is_empty() {
+        next = next.then(advise_on_links(evidence));
         // A restart only starts the same wait again.
-        if is_still_joining(view, m) {
+        if is_still_joining(evidence, m) {
             return next;
         }
     }
     next.then(last_step)
 }
 
-fn advise_on_missing_leader(view: &ClusterEvidence, m: &MemberView) -> NextStep {
+fn advise_on_missing_leader(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
     // See `poll/merge/former_leader.rs`.
     let reports_old_leader = m.status.as_ref().is_some_and(|status| status.leader.is_some());
     if reports_old_leader {
         return harmless!("check its disk: a write may hang")
-            .then(view.cause_advice(m))
+            .then(evidence.cause_advice(m))
             .then(Change::new("restart it").only_if("if its disk works, and it still has no leader"));
     }
-    harmless!("check its network and peer URLs").then(view.cause_advice(m))
+    harmless!("check its network and peer URLs").then(evidence.cause_advice(m))
 }
 
-fn advise_on_unstarted(view: &ClusterEvidence, m: &MemberView) -> NextStep {
-    let is_managed = view.installation_of(m).kind.is_managed();
+fn advise_on_unstarted(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
+    let is_managed = evidence.installation_of(m).kind.is_managed();
     // A member with a wrong peer URL can run, and never join.
-    let find_cause = view.cause_advice(m).only_if("if it does not join");
+    let find_cause = evidence.cause_advice(m).only_if("if it does not join");
     if m.learner && is_managed {
         return harmless!("wait until it has joined").then(find_cause);
     }
@@ -211,7 +214,7 @@ fn advise_on_unstarted(view: &ClusterEvidence, m: &MemberView) -> NextStep {
         return harmless!("start it").then(find_cause).then(remove(m).only_if("if you do not need it"));
     }
     // Removing it needs a quorum too.
-    if has_outage(view) {
+    if has_outage(evidence) {
         return harmless!("start it: the quorum needs its vote").then(find_cause);
     }
     if is_managed {
@@ -223,10 +226,10 @@ fn advise_on_unstarted(view: &ClusterEvidence, m: &MemberView) -> NextStep {
 }
 
 /// Only the sender sees that its packets are lost.
-fn advise_on_links(view: &ClusterEvidence) -> NextStep {
+fn advise_on_links(evidence: &ClusterEvidence) -> NextStep {
     let check =
         harmless!("check the link to this member").by_shell("etcdtop diagnose").on("the host of the leader");
-    let links = view.peer_links.iter().filter_map(|link| Some((link.traffic?.mtu, link.urls.first()?)));
+    let links = evidence.peer_links.iter().filter_map(|link| Some((link.traffic?.mtu, link.urls.first()?)));
     match links.max_by_key(|(mtu, _)| *mtu) {
         Some((mtu, peer)) => check.then(mtu_advice(mtu, peer)),
         None => check,
@@ -234,16 +237,16 @@ fn advise_on_links(view: &ClusterEvidence) -> NextStep {
 }
 
 /// Returns whether the log has the last start, and etcd has not become ready since.
-fn is_still_joining(view: &ClusterEvidence, m: &MemberView) -> bool {
-    find_log(view, m).and_then(last_start).is_some_and(|start| !start.is_ready)
+fn is_still_joining(evidence: &ClusterEvidence, m: &MemberView) -> bool {
+    find_log(evidence, m).and_then(last_start).is_some_and(|start| !start.is_ready)
 }
 
-fn find_log<'a>(view: &'a ClusterEvidence, m: &MemberView) -> Option<&'a LogReport> {
-    if let Some(log) = view.log_of(m) {
+fn find_log<'a>(evidence: &'a ClusterEvidence, m: &MemberView) -> Option<&'a LogReport> {
+    if let Some(log) = evidence.log_of(m) {
         return Some(log);
     }
     // A member that has never joined has a second row, for its endpoint.
-    let etcd = view.local_etcd.as_deref()?;
+    let etcd = evidence.local_etcd.as_deref()?;
     if !m.has_endpoint_of(etcd) {
         return None;
     }
@@ -251,8 +254,8 @@ fn find_log<'a>(view: &'a ClusterEvidence, m: &MemberView) -> Option<&'a LogRepo
 }
 
 /// Returns whether the cluster does not work, as far as the polls and the peer check show.
-pub fn has_outage(view: &ClusterEvidence) -> bool {
-    view.outage().is_some() && !view.has_peer_quorum()
+pub fn has_outage(evidence: &ClusterEvidence) -> bool {
+    evidence.outage().is_some() && !evidence.has_peer_quorum()
 }
 
 pub fn is_closed_on_loopback(m: &MemberView) -> bool {
@@ -261,18 +264,23 @@ pub fn is_closed_on_loopback(m: &MemberView) -> bool {
         && m.endpoint.as_ref().is_some_and(Endpoint::is_loopback)
 }
 
-pub fn advise_on_loopback(view: &ClusterEvidence, m: &MemberView) -> NextStep {
-    view.cause_advice(m).then(Change::new("open it again").only_if("if you use a tunnel, and it has closed"))
+pub fn advise_on_loopback(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
+    evidence
+        .cause_advice(m)
+        .then(Change::new("open it again").only_if("if you use a tunnel, and it has closed"))
 }
 
 /// etcd listens as soon as it starts. It responds after it has loaded its data and joined a quorum.
-pub fn advise_on_waiting(view: &ClusterEvidence) -> NextStep {
-    let is_only_member = matches!(&view.members[..], [only] if only.listed);
-    if is_only_member || repair_evidence(view).is_some_and(|evidence| evidence.is_alone()) {
+pub fn advise_on_waiting(evidence: &ClusterEvidence) -> NextStep {
+    let is_only_member = matches!(&evidence.members[..], [only] if only.listed);
+    if is_only_member || repair_evidence(evidence).is_some_and(|facts| facts.is_alone()) {
         return harmless!("wait: after a start, etcd loads its data");
     }
     let refusing = Part::members(
-        view.members.iter().filter(|m| m.state == MemberState::Refused && !view.is_unmatched_endpoint(m)),
+        evidence
+            .members
+            .iter()
+            .filter(|m| m.state == MemberState::Refused && !evidence.is_unmatched_endpoint(m)),
     );
     if refusing.is_empty() {
         return harmless!("check that the members reach each other: after a start, etcd waits for a quorum");

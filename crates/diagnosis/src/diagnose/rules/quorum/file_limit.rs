@@ -14,7 +14,7 @@ use itertools::Itertools;
 
 use crate::advice::change::harmless;
 use crate::advice::open_files::{find_client, raise_limit, repair_client};
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::{Layer, MemberKey, Pane};
 use crate::diagnose::rules::rule::{FindingCollector, details};
 use crate::model::host::clients::ClientOrder;
@@ -30,15 +30,15 @@ pub struct FileShortage<'a> {
 }
 
 impl<'a> FileShortage<'a> {
-    pub fn find(input: &Evidence<'a>) -> Option<Self> {
-        let view = input.view;
+    pub fn find(input: &RuleInput<'a>) -> Option<Self> {
+        let evidence = input.evidence;
         // The limit does not explain why a member that responds has no leader.
-        if view.outage().is_some_and(|outage| outage != Outage::Unreachable) {
+        if evidence.outage().is_some_and(|outage| outage != Outage::Unreachable) {
             return None;
         }
         let mut shortage = Self { full: Vec::new(), hung: Vec::new() };
-        for m in &view.members {
-            if let Some(files) = file_use(view, m) {
+        for m in &evidence.members {
+            if let Some(files) = file_use(evidence, m) {
                 if !files.is_full() {
                     continue;
                 }
@@ -52,7 +52,7 @@ impl<'a> FileShortage<'a> {
             return None;
         }
         // The limit must not hide members that are really down.
-        if view.outage().is_some() && shortage.hung.len() < view.members.len() {
+        if evidence.outage().is_some() && shortage.hung.len() < evidence.members.len() {
             return None;
         }
         Some(shortage)
@@ -95,7 +95,7 @@ impl<'a> FileShortage<'a> {
     }
 }
 
-fn may_be_hung_at_limit(input: &Evidence<'_>, m: &MemberView) -> bool {
+fn may_be_hung_at_limit(input: &RuleInput<'_>, m: &MemberView) -> bool {
     if m.state != MemberState::Hung {
         return false;
     }

@@ -7,7 +7,7 @@
 //! Their steps are to finish adding the learner, and to promote it.
 
 use crate::advice::change::{Change, harmless};
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::measurement::Unit;
 use crate::diagnose::finding::{Pane, RuleId};
 use crate::diagnose::history::series::{after, average};
@@ -41,12 +41,12 @@ pub const RULES: &[Rule] = &[
     },
 ];
 
-fn voter_count(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn voter_count(input: &RuleInput<'_>, found: &mut FindingCollector) {
     // No member should be added or removed before the others work again.
-    if input.view.members.iter().any(|m| m.listed && m.state.has_failed()) {
+    if input.evidence.members.iter().any(|m| m.listed && m.state.has_failed()) {
         return;
     }
-    let voters = input.view.voter_count();
+    let voters = input.evidence.voter_count();
     let line = if voters == 1 {
         "one voter: the cluster tolerates no failure".to_owned()
     } else if voters > 0 && voters.is_multiple_of(2) {
@@ -54,7 +54,7 @@ fn voter_count(input: &Evidence<'_>, found: &mut FindingCollector) {
     } else {
         return;
     };
-    found.add(Severity::Note, None, line, Change::new(advise_on_voter_count(input.view)).measured());
+    found.add(Severity::Note, None, line, Change::new(advise_on_voter_count(input.evidence)).measured());
 }
 
 fn advise_on_voter_count(view: &ClusterView) -> Sentence {
@@ -68,10 +68,10 @@ fn advise_on_voter_count(view: &ClusterView) -> Sentence {
     }
 }
 
-fn learners(input: &Evidence<'_>, found: &mut FindingCollector) {
-    for m in input.view.members.iter().filter(|m| m.role == Role::Learner) {
+fn learners(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    for m in input.evidence.members.iter().filter(|m| m.role == Role::Learner) {
         // Its own finding says how to repair it.
-        if m.state.has_failed() && input.view.outage().is_none() {
+        if m.state.has_failed() && input.evidence.outage().is_none() {
             continue;
         }
         let line = match m.lag {
@@ -82,9 +82,9 @@ fn learners(input: &Evidence<'_>, found: &mut FindingCollector) {
         let promote = Change::new("promote the learner when it is in sync")
             .by(member_command("promote", m))
             .only_if("if it should vote");
-        let mut next = match input.view.outage() {
+        let mut next = match input.evidence.outage() {
             Some(_) => harmless!("wait until the voters work again: promoting it needs a quorum"),
-            None => input.view.installation().learner_advice(promote.into()).measured(),
+            None => input.evidence.installation().learner_advice(promote.into()).measured(),
         };
         let requests = describe_requests(input, m);
         if requests.is_some() {
@@ -96,9 +96,9 @@ fn learners(input: &Evidence<'_>, found: &mut FindingCollector) {
 }
 
 /// Older releases of etcd do not count the calls that a learner rejects, but all count their bytes.
-fn describe_requests(input: &Evidence<'_>, learner: &MemberView) -> Option<String> {
+fn describe_requests(input: &RuleInput<'_>, learner: &MemberView) -> Option<String> {
     let id = learner.id?;
-    let from = input.history.scrape_window(input.view, id, NOW).first()?.from;
+    let from = input.history.scrape_window(input.evidence, id, NOW).first()?.from;
     let periods = after(input.history.periods(id, names::CLIENT_WRITES), from);
     // etcdtop logs in and reads a few keys, but only at its start.
     let busy_count = periods.iter().skip(1).filter(|period| period.sum > 0.0).count();

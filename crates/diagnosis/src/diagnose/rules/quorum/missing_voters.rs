@@ -34,21 +34,21 @@ pub struct MissingVoters {
 }
 
 /// Returns `None` if enough voters run, or if the member needs another repair first.
-pub fn find(view: &ClusterEvidence) -> Option<MissingVoters> {
-    let evidence = repair_evidence(view)?;
-    if !matches!(evidence.own.data, OwnData::Good(_)) || evidence.has_lost_data() {
+pub fn find(evidence: &ClusterEvidence) -> Option<MissingVoters> {
+    let facts = repair_evidence(evidence)?;
+    if !matches!(facts.own.data, OwnData::Good(_)) || facts.has_lost_data() {
         return None;
     }
-    let voters = evidence.peers.iter().filter(|peer| peer.is_listed && !peer.record.is_learner);
+    let voters = facts.peers.iter().filter(|peer| peer.is_listed && !peer.record.is_learner);
     let missing = voters.filter(|peer| peer.running().is_none() || is_unstarted(peer)).collect_vec();
     let states = missing.iter().map(|peer| describe(peer)).join("; ");
     let nameless = missing.iter().filter(|peer| is_unstarted(peer));
     let urls = nameless.flat_map(|peer| parse_urls(&peer.record.peer_urls));
     let addresses = urls.map(|url| url.host_and_port()).collect();
-    let choice = choose_repair(&evidence);
+    let choice = choose_repair(&facts);
     match choice.repair {
         Repair::StartOthers { .. } => {
-            let mut next = advise(&evidence, &choice);
+            let mut next = advise(&facts, &choice);
             let silent = missing.iter().filter(|peer| peer.state == PeerState::Unreachable).collect_vec();
             if let Some(Peer { record, .. }) = silent.first() {
                 let urls = [parse_urls(&record.client_urls), parse_urls(&record.peer_urls)].concat();
@@ -59,7 +59,7 @@ pub fn find(view: &ClusterEvidence) -> Option<MissingVoters> {
         }
         Repair::NewCluster(_) => {
             let unstarted = missing.into_iter().filter(|peer| is_unstarted(peer)).collect_vec();
-            let next = advise_first_start(&evidence, unstarted.first()?);
+            let next = advise_first_start(&facts, unstarted.first()?);
             let urls = unstarted.iter().map(|peer| peer.label()).join(", ");
             Some(MissingVoters { states, addresses, next, unstarted_urls: Some(urls) })
         }

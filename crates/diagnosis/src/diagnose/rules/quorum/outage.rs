@@ -30,7 +30,7 @@ use super::unhealthy_member::{describe_leadership, is_symptom, name_stall};
 use crate::advice::change::{Change, harmless};
 use crate::advice::network::listener_advice;
 use crate::advice::next_step::{Action, NextStep};
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::{Finding, Layer, OutageRole, Pane, RuleId};
 use crate::diagnose::rules::data::split::{self, unhealthy};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, details, local_member};
@@ -87,16 +87,16 @@ pub const RULES: &[Rule] = &[
     },
 ];
 
-fn unreachable(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let view = input.view;
-    if view.outage() != Some(Outage::Unreachable) || view.has_peer_quorum() {
+fn unreachable(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let evidence = input.evidence;
+    if evidence.outage() != Some(Outage::Unreachable) || evidence.has_peer_quorum() {
         return;
     }
     if let Some(shortage) = FileShortage::find(input) {
-        shortage.report(view, found);
+        shortage.report(evidence, found);
         return;
     }
-    if view.is_from_prometheus {
+    if evidence.is_from_prometheus {
         let next = harmless!(
             "check the cluster without Prometheus: etcd may be down, or only Prometheus cannot reach it"
         );
@@ -104,13 +104,13 @@ fn unreachable(input: &Evidence<'_>, found: &mut FindingCollector) {
         return;
     }
     // kubectl cannot connect to a pod.
-    if let Some(line) = unknown_state_line(view)
-        && let Some(next) = view.unreached_pod().and_then(MemberView::remedy_advice)
+    if let Some(line) = unknown_state_line(evidence)
+        && let Some(next) = evidence.unreached_pod().and_then(MemberView::remedy_advice)
     {
         found.add(Severity::Critical, None, line, next);
         return;
     }
-    let failing = failing_members(view);
+    let failing = failing_members(evidence);
     // The credentials are the same for all members, so one refusal is enough.
     if let Some(m) = failing.iter().find(|m| m.state == MemberState::Auth) {
         report_rejected_user(m, found);
@@ -121,18 +121,18 @@ fn unreachable(input: &Evidence<'_>, found: &mut FindingCollector) {
         return;
     }
     for &m in &failing {
-        if let Some(cause) = pod::find_cause(view, m) {
+        if let Some(cause) = pod::find_cause(evidence, m) {
             let line = sentence!("unreachable: {}; {}: {}", Outage::Unreachable.to_string(), m, cause.text);
             let finding = found.add(Severity::Critical, None, line, cause.next);
             finding.observations.extend(cause.observation);
             return;
         }
     }
-    if let Some((etcd, row)) = view.local_row()
+    if let Some((etcd, row)) = evidence.local_row()
         && row.may_wait_for_peers()
-        && let Some(missing) = missing_voters::find(view)
+        && let Some(missing) = missing_voters::find(evidence)
     {
-        report_waiting_member(view, etcd, missing, found);
+        report_waiting_member(evidence, etcd, missing, found);
         return;
     }
     report_unknown_cause(input, &failing, found);
@@ -179,25 +179,25 @@ fn report_waiting_member(
     finding.cause = Some(Cause::PeerUnreachable);
 }
 
-fn report_unknown_cause(input: &Evidence<'_>, failing: &[&MemberView], found: &mut FindingCollector) {
-    let view = input.view;
+fn report_unknown_cause(input: &RuleInput<'_>, failing: &[&MemberView], found: &mut FindingCollector) {
+    let evidence = input.evidence;
     // A learner returns no member list, so the quorum may exist elsewhere.
-    let line = if view.has_responses() {
+    let line = if evidence.has_responses() {
         "unreachable: only a learner responds to this host".to_owned()
     } else {
         format!("unreachable: {}", Outage::Unreachable)
     };
-    let finding = found.add(Severity::Critical, None, line, advise_on_unreachable(view, failing));
-    finding.members = unhealthy(view);
+    let finding = found.add(Severity::Critical, None, line, advise_on_unreachable(evidence, failing));
+    finding.members = unhealthy(evidence);
     name_stall(input, finding);
 }
 
 /// Returns the steps for the first condition that all failing members share.
-fn advise_on_unreachable(view: &ClusterEvidence, failing: &[&MemberView]) -> NextStep {
+fn advise_on_unreachable(evidence: &ClusterEvidence, failing: &[&MemberView]) -> NextStep {
     use MemberState::{Failing, Hung, Refused, Restarting, Starting};
 
-    let Some(first) = failing.first() else { return view.installation().log_advice() };
-    let read_log = view.installation_of(first).log_advice();
+    let Some(first) = failing.first() else { return evidence.installation().log_advice() };
+    let read_log = evidence.installation_of(first).log_advice();
     if failing.iter().all(|m| m.is_in_pod()) {
         return read_log;
     }
@@ -207,11 +207,11 @@ fn advise_on_unreachable(view: &ClusterEvidence, failing: &[&MemberView]) -> Nex
         return advise_on_refusals(endpoint);
     }
     if are_all_in(failing, &[Restarting]) {
-        return view.cause_advice(first);
+        return evidence.cause_advice(first);
     }
     if are_all_in(failing, &[Hung, Starting, Restarting]) {
         if failing.iter().any(|m| m.may_wait_for_peers()) {
-            return advise_on_waiting(view).then(read_log);
+            return advise_on_waiting(evidence).then(read_log);
         }
         return harmless!("check the disk and the network: the port is open, and etcd does not respond")
             .then(read_log);
@@ -225,11 +225,13 @@ fn advise_on_unreachable(view: &ClusterEvidence, failing: &[&MemberView]) -> Nex
         return harmless!("use --endpoints with the members' client URLs, usually port 2379");
     }
     if failing.iter().all(|m| is_closed_on_loopback(m)) {
-        return advise_on_loopback(view, first);
+        return advise_on_loopback(evidence, first);
     }
-    let silent =
-        failing.iter().find(|m| m.state == MemberState::Unreachable && !view.seems_local(m)).unwrap_or(first);
-    let next = advise_on_silent_host(view, silent);
+    let silent = failing
+        .iter()
+        .find(|m| m.state == MemberState::Unreachable && !evidence.seems_local(m))
+        .unwrap_or(first);
+    let next = advise_on_silent_host(evidence, silent);
     if failing.len() == 1 {
         return next
             .then(harmless!("use --endpoints with its client URL").only_if("if etcd has another address"));
@@ -253,50 +255,50 @@ fn are_all_in(members: &[&MemberView], states: &[MemberState]) -> bool {
     members.iter().all(|m| states.contains(&m.state))
 }
 
-fn quorum_lost(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let view = input.view;
-    let Some(outage @ Outage::QuorumLost { .. }) = view.outage() else { return };
+fn quorum_lost(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let evidence = input.evidence;
+    let Some(outage @ Outage::QuorumLost { .. }) = evidence.outage() else { return };
     // If the old quorum returned, two clusters would accept writes.
-    if split::is_left_behind(view) || split::has_second_cluster(view) {
+    if split::is_left_behind(evidence) || split::has_second_cluster(evidence) {
         return;
     }
     let line = format!("quorum lost: {outage}");
-    let responding = view.voters().filter(|m| m.state.is_responding()).collect_vec();
+    let responding = evidence.voters().filter(|m| m.state.is_responding()).collect_vec();
     if responding.is_empty() {
         let next = harmless!("find out why the voters fail: without a quorum no learner can be promoted");
         found.add(Severity::Critical, None, line, next);
         return;
     }
-    let finding = add_outage(view, line, advise_on_lost_quorum(input, responding), found);
-    for m in view.voters() {
+    let finding = add_outage(evidence, line, advise_on_lost_quorum(input, responding), found);
+    for m in evidence.voters() {
         // A failed voter has its own finding, which becomes a part of this one.
         if m.state.is_responding() || !m.state.has_problem() {
-            finding.add_evidence(m.describe_state().with(describe_leadership(view, m)));
+            finding.add_evidence(m.describe_state().with(describe_leadership(evidence, m)));
         }
     }
 }
 
-fn advise_on_lost_quorum(input: &Evidence<'_>, responding: Vec<&MemberView>) -> NextStep {
+fn advise_on_lost_quorum(input: &RuleInput<'_>, responding: Vec<&MemberView>) -> NextStep {
     // After a restart, a member answers no client until there is a quorum. Then no snapshot is possible.
     let keep_running =
         harmless!("do not restart {} while you repair the other voters", Part::members(responding));
     let saved_revision = input.sources.backup_revision;
-    if saved_revision.is_some() && saved_revision == input.view.revision {
+    if saved_revision.is_some() && saved_revision == input.evidence.revision {
         return keep_running;
     }
     harmless!("save a snapshot now: it needs no quorum").by_action(Action::SaveSnapshot).then(keep_running)
 }
 
-fn no_leader(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let Some(outage @ Outage::NoLeader { .. }) = input.view.outage() else { return };
+fn no_leader(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let Some(outage @ Outage::NoLeader { .. }) = input.evidence.outage() else { return };
     // On the host of a member, other rules have checked its network and its disk.
-    let look = if input.view.voters().all(|m| input.view.can_host_tell_more(m)) {
-        input.view.installation().diagnose_advice("the host of a member")
+    let look = if input.evidence.voters().all(|m| input.evidence.can_host_tell_more(m)) {
+        input.evidence.installation().diagnose_advice("the host of a member")
     } else {
         harmless!("check network and disks of the members")
     };
     let next = harmless!("wait a few seconds").then(look.only_if("if there is still no leader"));
-    let finding = add_outage(input.view, format!("no leader: {outage}"), next, found);
+    let finding = add_outage(input.evidence, format!("no leader: {outage}"), next, found);
     name_stall(input, finding);
 }
 

@@ -21,7 +21,7 @@ use super::missing_voters;
 use crate::advice::change::{Change, harmless};
 use crate::advice::installation::Procedure;
 use crate::advice::next_step::NextStep;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::{FindingKind, OutageRole, RuleId};
 use crate::diagnose::repair::{
     Repair, advise, alternatives, choose_repair, describe_lost_quorum, repair_evidence,
@@ -48,32 +48,32 @@ const VOTERS_ARE_GONE: &str = "if the other voters are gone for good";
 const LEARNER_WITHOUT_VOTERS: &str =
     "this learner is cut off, or the quorum is lost: too few voters respond to its host";
 
-fn quorum_recovery(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let view = input.view;
-    if split::is_left_behind(view) || split::has_second_cluster(view) {
+fn quorum_recovery(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let evidence = input.evidence;
+    if split::is_left_behind(evidence) || split::has_second_cluster(evidence) {
         return;
     }
-    match repair_evidence(view) {
-        Some(evidence) => report_with_files(view, &evidence, found),
-        None => report_without_files(view, found),
+    match repair_evidence(evidence) {
+        Some(facts) => report_with_files(evidence, &facts, found),
+        None => report_without_files(evidence, found),
     }
     // If the other voters are only cut off, they are not gone for good.
     for note in found.list.iter_mut().filter(|f| f.severity == Severity::Note) {
-        note.members = split::unhealthy(view);
+        note.members = split::unhealthy(evidence);
     }
 }
 
-fn report_with_files(view: &ClusterEvidence, evidence: &RepairEvidence, found: &mut FindingCollector) {
-    let choice = choose_repair(evidence);
+fn report_with_files(evidence: &ClusterEvidence, facts: &RepairEvidence, found: &mut FindingCollector) {
+    let choice = choose_repair(facts);
     let is_reported = match choice.repair {
-        Repair::NewCluster(_) => view.outage().is_some() || has_only_learners(view),
-        Repair::StartOthers { .. } => describe_critical_case(view).is_some(),
+        Repair::NewCluster(_) => evidence.outage().is_some() || has_only_learners(evidence),
+        Repair::StartOthers { .. } => describe_critical_case(evidence).is_some(),
         _ => false,
     };
     if is_reported {
-        report_choice(view, advise(evidence, &choice), found);
+        report_choice(evidence, advise(facts, &choice), found);
     }
-    for (number, alternative) in (1..).zip(alternatives(evidence, &choice)) {
+    for (number, alternative) in (1..).zip(alternatives(facts, &choice)) {
         let finding = found.add(Severity::Note, None, alternative.condition, alternative.next);
         finding.key.subject = Some(format!("alternative {number}"));
         // While the others can still start, a way without a loss is open.
@@ -83,9 +83,9 @@ fn report_with_files(view: &ClusterEvidence, evidence: &RepairEvidence, found: &
     }
 }
 
-fn report_choice(view: &ClusterEvidence, next: NextStep, found: &mut FindingCollector) {
-    let unstarted_urls = missing_voters::find(view).and_then(|missing| missing.unstarted_urls);
-    match (describe_critical_case(view), unstarted_urls) {
+fn report_choice(evidence: &ClusterEvidence, next: NextStep, found: &mut FindingCollector) {
+    let unstarted_urls = missing_voters::find(evidence).and_then(|missing| missing.unstarted_urls);
+    match (describe_critical_case(evidence), unstarted_urls) {
         (Some(line), Some(_)) => {
             let next = NextStep::gate("the new voter cannot start").then(next);
             found.add(Severity::Critical, None, line, next)
@@ -98,26 +98,27 @@ fn report_choice(view: &ClusterEvidence, next: NextStep, found: &mut FindingColl
     };
 }
 
-fn report_without_files(view: &ClusterEvidence, found: &mut FindingCollector) {
-    let Some(outage) = view.outage() else { return };
-    if let Some(line) = describe_unstarted_voters(view) {
-        let next = advise_without_files(view, "if the URL is wrong", "the host of a member that has data");
+fn report_without_files(evidence: &ClusterEvidence, found: &mut FindingCollector) {
+    let Some(outage) = evidence.outage() else { return };
+    if let Some(line) = describe_unstarted_voters(evidence) {
+        let next =
+            advise_without_files(evidence, "if the URL is wrong", "the host of a member that has data");
         found.add(Severity::Critical, None, line, next);
-    } else if has_only_learners(view) {
-        let next = advise_without_files(view, "if the voters are lost", "the host of the learner");
+    } else if has_only_learners(evidence) {
+        let next = advise_without_files(evidence, "if the voters are lost", "the host of the learner");
         found.add(Severity::Note, None, describe_lost_quorum(VOTERS_ARE_GONE), next);
     } else if matches!(outage, Outage::QuorumLost { responding: 1.., .. }) {
-        let next = advise_without_files(view, "if the others are lost", "a host that is left");
+        let next = advise_without_files(evidence, "if the others are lost", "a host that is left");
         found.add(Severity::Note, None, describe_lost_quorum(VOTERS_ARE_GONE), next);
     }
 }
 
 /// Only the host of a member can compare the copies of the data. `recover quorum` does that too.
-fn advise_without_files(view: &ClusterEvidence, condition: &str, host: &str) -> NextStep {
-    let installation = view.installation();
+fn advise_without_files(evidence: &ClusterEvidence, condition: &str, host: &str) -> NextStep {
+    let installation = evidence.installation();
     if !installation.row().can_inspect_host
         && let Some(manual) = installation.manual(Procedure::RecoverQuorum)
-        && let Some(newest) = view.describe_newest_member()
+        && let Some(newest) = evidence.describe_newest_member()
     {
         return harmless!("keep all data: {}", newest)
             .then(Change::new("make a new cluster").only_if(condition))

@@ -17,7 +17,7 @@
 use super::advice::{advise_on_member, has_outage, severity_of};
 use super::file_limit::FileShortage;
 use super::pod;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::{Finding, Layer, MemberKey, OutageRole, Pane, RuleId};
 use crate::diagnose::repair::host_of;
 use crate::diagnose::rules::data::split;
@@ -47,21 +47,21 @@ pub const RULES: &[Rule] = &[Rule {
 const MAX_SEPARATE_FINDINGS: usize = 3;
 const UNNAMED_HOST: &str = "its host";
 
-fn unhealthy_members(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let view = input.view;
+fn unhealthy_members(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let evidence = input.evidence;
     let shortage = FileShortage::find(input);
     // In an outage, the rule `Unreachable` reports the shortage.
     if let Some(shortage) = &shortage
-        && !has_outage(view)
+        && !has_outage(evidence)
     {
-        shortage.report(view, found);
+        shortage.report(evidence, found);
     }
-    for mut group in view.problem_groups() {
+    for mut group in evidence.problem_groups() {
         if let Some(shortage) = &shortage {
             group.retain(|m| !shortage.covers(m));
         }
-        group.retain(|m| m.separate.is_none() && !split::waits_for_restore(view, m));
-        if group.len() > MAX_SEPARATE_FINDINGS && view.pod_reports.is_empty() {
+        group.retain(|m| m.separate.is_none() && !split::waits_for_restore(evidence, m));
+        if group.len() > MAX_SEPARATE_FINDINGS && evidence.pod_reports.is_empty() {
             report_group(input, &group, found);
             continue;
         }
@@ -72,24 +72,24 @@ fn unhealthy_members(input: &Evidence<'_>, found: &mut FindingCollector) {
 }
 
 /// All members of `group` have the same state.
-fn report_group(input: &Evidence<'_>, group: &[&MemberView], found: &mut FindingCollector) {
-    let view = input.view;
+fn report_group(input: &RuleInput<'_>, group: &[&MemberView], found: &mut FindingCollector) {
+    let evidence = input.evidence;
     let Some(first) = group.first() else { return };
     let Some(next) = advise_on_member(input, first, UNNAMED_HOST) else { return };
-    let place = Part::place(view, group.iter().copied());
+    let place = Part::place(evidence, group.iter().copied());
     let line = sentence!("etcd {}{}", first.state.predicate(1), &place);
-    let finding = found.add(severity_of(view, first), None, line, next);
+    let finding = found.add(severity_of(evidence, first), None, line, next);
     finding.past_statement = sentence!("etcd {}{}", past_state(first.state), place);
     finding.key.subject = Some(first.state.label().to_owned());
     finding.members = group.iter().map(|m| MemberKey::of(m)).collect();
-    if group.iter().all(|m| only_waits_for_peers(view, m)) {
+    if group.iter().all(|m| only_waits_for_peers(evidence, m)) {
         finding.cause = Some(Cause::NoLeader);
     }
     finding.extend_evidence(details(group.iter().copied()));
 }
 
-fn report_member(input: &Evidence<'_>, m: &MemberView, found: &mut FindingCollector) {
-    let view = input.view;
+fn report_member(input: &RuleInput<'_>, m: &MemberView, found: &mut FindingCollector) {
+    let evidence = input.evidence;
     let host = match host_of(m) {
         Some(host) => host.to_string(),
         None => UNNAMED_HOST.to_owned(),
@@ -97,23 +97,23 @@ fn report_member(input: &Evidence<'_>, m: &MemberView, found: &mut FindingCollec
     let Some(mut next) = advise_on_member(input, m, &host) else { return };
     let mut line = m.describe_state();
     let mut observation = None;
-    if let Some(cause) = pod::find_cause(view, m) {
+    if let Some(cause) = pod::find_cause(evidence, m) {
         observation = cause.observation;
         line = line.with_detail(": ", cause.text);
         next = cause.next;
     } else if let Some(detail) = &m.detail {
         line = line.with_detail(": ", detail);
     }
-    line.push(describe_leadership(view, m));
+    line.push(describe_leadership(evidence, m));
 
-    let finding = found.add(severity_of(view, m), m.id, line, next);
+    let finding = found.add(severity_of(evidence, m), m.id, line, next);
     finding.observations.extend(observation);
     finding.past_statement = sentence!("{} {}", m, past_state(m.state));
     if m.id.is_none() {
         finding.key.subject = Some(stable_name(m));
     }
     finding.members = vec![MemberKey::of(m)];
-    finding.cause = cause_of(view, m);
+    finding.cause = cause_of(evidence, m);
     finding.extend_evidence(member_evidence(input, m));
     name_stall(input, finding);
 }
@@ -126,15 +126,15 @@ fn stable_name(m: &MemberView) -> String {
     }
 }
 
-fn cause_of(view: &ClusterEvidence, m: &MemberView) -> Option<Cause> {
-    if only_waits_for_peers(view, m) {
+fn cause_of(evidence: &ClusterEvidence, m: &MemberView) -> Option<Cause> {
+    if only_waits_for_peers(evidence, m) {
         return Some(Cause::NoLeader);
     }
-    view.pod_report_of(m)?.log.as_ref()?.cause()
+    evidence.pod_report_of(m)?.log.as_ref()?.cause()
 }
 
-fn only_waits_for_peers(view: &ClusterEvidence, m: &MemberView) -> bool {
-    m.may_wait_for_peers() && pod::find_cause(view, m).is_none()
+fn only_waits_for_peers(evidence: &ClusterEvidence, m: &MemberView) -> bool {
+    m.may_wait_for_peers() && pod::find_cause(evidence, m).is_none()
 }
 
 /// Returns the words after the name of a member that has left this state.
@@ -170,16 +170,16 @@ fn term_as_leader(m: &MemberView) -> Option<Term> {
     Some(last.raft_term)
 }
 
-fn member_evidence(input: &Evidence<'_>, m: &MemberView) -> Vec<Sentence> {
-    let view = input.view;
-    let mut lines = vec![Sentence::from(describe_last_response(view, m))];
-    if view.outage().is_none()
-        && let Some(quorum) = view.quorum()
-        && let Some(leader) = view.leader
+fn member_evidence(input: &RuleInput<'_>, m: &MemberView) -> Vec<Sentence> {
+    let evidence = input.evidence;
+    let mut lines = vec![Sentence::from(describe_last_response(evidence, m))];
+    if evidence.outage().is_none()
+        && let Some(quorum) = evidence.quorum()
+        && let Some(leader) = evidence.leader
     {
-        let healthy = view.healthy_voter_count();
-        let voters = view.voter_count();
-        let leader = view.named(leader);
+        let healthy = evidence.healthy_voter_count();
+        let voters = evidence.voter_count();
+        let leader = evidence.named(leader);
         lines.push(sentence!("healthy voters: {healthy} of {voters}, needed: {quorum}, leader: {}", leader));
     }
     // The poller notices the restart of a member that has responded before.
@@ -187,7 +187,7 @@ fn member_evidence(input: &Evidence<'_>, m: &MemberView) -> Vec<Sentence> {
         lines
             .push("a member that just started looks the same until it has loaded its data: then wait".into());
     }
-    lines.extend(pod::evidence(view, m).into_iter().map(Sentence::from));
+    lines.extend(pod::evidence(evidence, m).into_iter().map(Sentence::from));
     lines
 }
 
@@ -205,35 +205,36 @@ fn describe_last_response(view: &ClusterView, m: &MemberView) -> String {
 
 /// Makes a signal the cause of the finding, if it explains why one of its members is hung or has no leader.
 /// The first such member counts.
-pub(super) fn name_stall(input: &Evidence<'_>, finding: &mut Finding) {
-    let view = input.view;
-    let members = finding.members.iter().filter_map(|key| key.find(view));
+pub(super) fn name_stall(input: &RuleInput<'_>, finding: &mut Finding) {
+    let evidence = input.evidence;
+    let members = finding.members.iter().filter_map(|key| key.find(evidence));
     let mut running = members.filter(|m| matches!(m.state, MemberState::Hung | MemberState::NoLeader));
     let Some((m, stall)) = running.find_map(|m| Some((m, input.stall_of(m)?))) else { return };
     let peak = stall.describe_stall();
     finding.statement = if finding.is_outage() {
         sentence!("{}; {peak} on {}", &finding.statement, m)
     } else {
-        sentence!("{}: {peak}{}", m.describe_state(), describe_leadership(view, m))
+        sentence!("{}: {peak}{}", m.describe_state(), describe_leadership(evidence, m))
     };
     if let Some(detail) = &m.detail {
         finding.add_evidence(detail);
     }
-    finding.next = stall.next_step(view);
+    finding.next = stall.next_step(evidence);
     finding.cause = stall.signal.cause;
 }
 
 /// Returns whether the finding says only that its members fail, and not why.
-pub(super) fn is_symptom(finding: &Finding, input: &Evidence<'_>) -> bool {
+pub(super) fn is_symptom(finding: &Finding, input: &RuleInput<'_>) -> bool {
     if finding.cause.is_some_and(|cause| cause != Cause::NoLeader) {
         return false;
     }
-    let members = finding.rows(input.view);
+    let members = finding.rows(input.evidence);
     !members.is_empty() && members.iter().all(|m| fails_without_cause(input, m))
 }
 
-fn fails_without_cause(input: &Evidence<'_>, m: &MemberView) -> bool {
-    let is_quorum_stopped = input.view.outage().is_some() && input.view.has_member_in(MemberState::Refused);
+fn fails_without_cause(input: &RuleInput<'_>, m: &MemberView) -> bool {
+    let is_quorum_stopped =
+        input.evidence.outage().is_some() && input.evidence.has_member_in(MemberState::Refused);
     if is_quorum_stopped && m.may_wait_for_peers() {
         return false;
     }

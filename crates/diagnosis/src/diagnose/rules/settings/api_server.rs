@@ -7,13 +7,13 @@ use crate::advice::change::Change;
 use crate::advice::network::listener_advice;
 use crate::advice::reconfigure::restart;
 use crate::advice::setting::AdvisedSetting;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::rules::rule::FindingCollector;
 use crate::model::Severity;
 use crate::model::host::settings::{ApiServerProblem, ApiServerReport, TlsProblem};
 
-pub fn cannot_connect(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let Some((etcd, row)) = input.view.local_row().filter(|(_, m)| m.state.is_healthy()) else { return };
+pub fn cannot_connect(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let Some((etcd, row)) = input.evidence.local_row().filter(|(_, m)| m.state.is_healthy()) else { return };
     let Some(report) = &etcd.settings.api_server else { return };
     let ApiServerReport { source, url, listeners, problem, has_other_url } = report;
     let served = listeners.iter().join(",");
@@ -22,7 +22,7 @@ pub fn cannot_connect(input: &Evidence<'_>, found: &mut FindingCollector) {
             format!("the API server uses {url}, where etcd does not listen"),
             etcd.installation.setting_advice(
                 &AdvisedSetting::ClientListeners(format!("{served},{url}")),
-                input.view.config_file(),
+                input.evidence.config_file(),
             ) + ", or correct --etcd-servers",
         ),
         ApiServerProblem::OtherScheme => (

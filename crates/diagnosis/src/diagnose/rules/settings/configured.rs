@@ -1,7 +1,7 @@
 //! The members on this host whose settings are known.
 
 use crate::advice::next_step::NextStep;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::MemberKey;
 use crate::diagnose::rules::rule::FindingCollector;
 use crate::model::endpoint::parse_urls;
@@ -19,12 +19,12 @@ pub struct ConfiguredMember<'a> {
 }
 
 /// Returns no members if a distribution writes their settings.
-pub fn configured_members<'a>(input: &Evidence<'a>) -> Vec<ConfiguredMember<'a>> {
-    let view = input.view;
-    if view.installation().kind.is_managed() {
+pub fn configured_members<'a>(input: &RuleInput<'a>) -> Vec<ConfiguredMember<'a>> {
+    let evidence = input.evidence;
+    if evidence.installation().kind.is_managed() {
         return Vec::new();
     }
-    view.members.iter().filter_map(|row| with_settings(view, row)).collect()
+    evidence.members.iter().filter_map(|row| with_settings(evidence, row)).collect()
 }
 
 fn with_settings<'a>(evidence: &'a ClusterEvidence, row: &'a MemberView) -> Option<ConfiguredMember<'a>> {

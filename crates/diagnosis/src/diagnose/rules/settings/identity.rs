@@ -18,7 +18,7 @@ use super::configured::{ConfiguredMember, configured_members, is_served};
 use super::urls::find_lost_listener;
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::{Means, NextStep};
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::MemberKey;
 use crate::diagnose::repair::{
     Repair, RepairChoice, advise, advise_on_moved_member, advise_on_two_clusters, choose_repair, list_copies,
@@ -62,9 +62,9 @@ fn runs_with_its_name(peer: &Peer) -> bool {
     peer.running().is_some_and(|etcd| etcd.members.iter().any(|m| m.name == peer.record.name))
 }
 
-pub fn started_alone(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let view = input.view;
-    if view.member_count() != 1 {
+pub fn started_alone(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let evidence = input.evidence;
+    if evidence.member_count() != 1 {
         return;
     }
     let Some(m) = configured_members(input).into_iter().find(|m| m.row.state.is_healthy()) else { return };
@@ -72,25 +72,25 @@ pub fn started_alone(input: &Evidence<'_>, found: &mut FindingCollector) {
     if peers.is_empty() {
         return;
     }
-    let evidence = repair_evidence(view).unwrap_or_default();
+    let facts = repair_evidence(evidence).unwrap_or_default();
     // The rules about lost data know more.
-    if view.alarming_change().is_some() || evidence.own.is_restored() {
+    if evidence.alarming_change().is_some() || facts.own.is_restored() {
         return;
     }
-    let choice = needed_repair(view);
-    let had_no_settings = view.cluster_id == Some(DEFAULT_CLUSTER_ID);
-    let had_only_own_url = view.cluster_id == m.settings.lone_cluster_id && choice.is_none();
+    let choice = needed_repair(evidence);
+    let had_no_settings = evidence.cluster_id == Some(DEFAULT_CLUSTER_ID);
+    let had_only_own_url = evidence.cluster_id == m.settings.lone_cluster_id && choice.is_none();
     if !had_no_settings && !had_only_own_url {
         return;
     }
-    let others = peers.iter().map(|(name, _)| view.label_of_name(name)).join(", ");
-    let mut next = match advise_from_files(&evidence, choice) {
+    let others = peers.iter().map(|(name, _)| evidence.label_of_name(name)).join(", ");
+    let mut next = match advise_from_files(&facts, choice) {
         Some(next) => next,
         None => advise_on_keeping_own_data(&m, &others, peers[0]),
     };
-    let has_running_peer = evidence.peers.iter().any(runs_with_its_name);
+    let has_running_peer = facts.peers.iter().any(runs_with_its_name);
     if has_running_peer {
-        next = next.with_copies(list_copies(&evidence));
+        next = next.with_copies(list_copies(&facts));
     }
     let severity = if has_running_peer {
         Severity::Critical
@@ -110,8 +110,8 @@ pub fn started_alone(input: &Evidence<'_>, found: &mut FindingCollector) {
     f.add_evidence(sentence!("if {} is meant to be alone, remove the others from --initial-cluster", m.row));
 }
 
-fn needed_repair(view: &ClusterEvidence) -> Option<RepairChoice> {
-    let choice = choose_repair(&repair_evidence(view)?);
+fn needed_repair(evidence: &ClusterEvidence) -> Option<RepairChoice> {
+    let choice = choose_repair(&repair_evidence(evidence)?);
     if choice.repair == Repair::Nothing { None } else { Some(choice) }
 }
 
@@ -144,10 +144,10 @@ fn advise_on_keeping_own_data(m: &ConfiguredMember<'_>, others: &str, first_peer
     save.then(Change::new("add each").by_etcdtop(add).only_if(keep))
 }
 
-pub fn peer_url_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
+pub fn peer_url_differs(input: &RuleInput<'_>, found: &mut FindingCollector) {
     address_differs(input, found);
     // A change of the member list needs a quorum.
-    if input.view.outage().is_some() {
+    if input.evidence.outage().is_some() {
         return;
     }
     for m in configured_members(input) {
@@ -158,7 +158,7 @@ pub fn peer_url_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
         let (severity, line, next) = if old.is_loopback() && !new.is_loopback() {
             let line = sentence!("no other member can join {}: its peer URL is {old}", m.row);
             // An only member needs no peer URL, and `member add` refuses the default one.
-            let is_harmless = input.view.member_count() == 1 && m.has_default_peer_url();
+            let is_harmless = input.evidence.member_count() == 1 && m.has_default_peer_url();
             let severity = if is_harmless { Severity::Note } else { Severity::Warning };
             (severity, line, Change::new("update its peer URL to that of its settings").by(update).measured())
         } else if listed.iter().any(|url| may_serve(&m, url)) || m.settings.lacks_address_of(new) {
@@ -218,21 +218,21 @@ pub fn describe_new_address(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Opt
     Some((format!("has a new address, and the member list still has {old}"), next))
 }
 
-fn address_differs(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let view = input.view;
-    let Some((etcd, m)) = view.local_row() else { return };
-    if !m.state.is_healthy() || view.outage().is_some() {
+fn address_differs(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let evidence = input.evidence;
+    let Some((etcd, m)) = evidence.local_row() else { return };
+    if !m.state.is_healthy() || evidence.outage().is_some() {
         return;
     }
     let Some(launcher) = &etcd.installation.kind.layout().launcher else { return };
     let lost =
         find_lost_listener(&etcd.settings.settings).filter(|lost| etcd.has_process() && !lost.may_float);
     let (text, next) = match (etcd.address_change(m), lost) {
-        (Some((old, new)), _) => describe_move(view, etcd, m, &old, &new),
+        (Some((old, new)), _) => describe_move(evidence, etcd, m, &old, &new),
         (None, Some(lost)) => (lost.text.clone(), lost.advice(&etcd.installation)),
         (None, None) => return,
     };
-    let is_needed = launcher.checks_peer_url || view.member_count() > 1;
+    let is_needed = launcher.checks_peer_url || evidence.member_count() > 1;
     let severity = if is_needed { Severity::Warning } else { Severity::Note };
     let f = found.add(severity, m.id, sentence!("{} {}", m, text), next);
     f.members = vec![MemberKey::of(m)];

@@ -22,15 +22,15 @@ use crate::model::log::Cause;
 use crate::model::text::printable;
 use crate::model::{ClusterEvidence, ClusterView, Endpoint, Severity, UntrustedText, sentence};
 
-pub fn check_proxy(view: &ClusterEvidence, found: &mut FindingCollector) {
-    let Some((etcd, row)) = view.local_row() else { return };
-    let Some((text, next)) = describe_proxy(view, etcd) else { return };
+pub fn check_proxy(evidence: &ClusterEvidence, found: &mut FindingCollector) {
+    let Some((etcd, row)) = evidence.local_row() else { return };
+    let Some((text, next)) = describe_proxy(evidence, etcd) else { return };
     // A proxy can also let the requests pass. The member then waits only if its peers are down.
-    let has_running_peer = view.responding().any(|m| m != row)
-        || view.peer_probes.iter().any(|probe| !probe.is_own && probe.state == PortState::Open);
+    let has_running_peer = evidence.responding().any(|m| m != row)
+        || evidence.peer_probes.iter().any(|probe| !probe.is_own && probe.state == PortState::Open);
     let severity =
         if row.may_wait_for_peers() && has_running_peer { Severity::Warning } else { Severity::Note };
-    let f = found.add(severity, row.id, sentence!("{} {text}", local_member(view, etcd)), next);
+    let f = found.add(severity, row.id, sentence!("{} {text}", local_member(evidence, etcd)), next);
     f.members = vec![MemberKey::of(row)];
     f.key.subject = Some("proxy".into());
     f.cause = Some(Cause::PeerProxy);

@@ -9,21 +9,21 @@ use super::configured::{ConfiguredMember, configured_members};
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::NextStep;
 use crate::advice::reconfigure::restart;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::rules::rule::FindingCollector;
 use crate::model::endpoint::Transport;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::host::settings::{TlsProblem, is_true};
 use crate::model::{ClusterView, MemberState, Severity, sentence};
 
-pub fn problems(input: &Evidence<'_>, found: &mut FindingCollector) {
+pub fn problems(input: &RuleInput<'_>, found: &mut FindingCollector) {
     for m in configured_members(input) {
         for (setting, problem) in m.report.iter().flat_map(|report| &report.tls_problems) {
             // The certificate may be right, and the member list wrong.
             if matches!(problem, TlsProblem::MissingHost(_)) && !m.unlisted_peer_urls().is_empty() {
                 continue;
             }
-            let may_be_harmless = may_be_harmless(input.view, &m, setting, problem);
+            let may_be_harmless = may_be_harmless(input.evidence, &m, setting, problem);
             let severity = if may_be_harmless { Severity::Note } else { Severity::Warning };
             let (text, repair) = describe(problem);
             let next = match problem {
@@ -36,7 +36,7 @@ pub fn problems(input: &Evidence<'_>, found: &mut FindingCollector) {
         }
         open_listeners(&m, found);
     }
-    found.join_common(input.view);
+    found.join_common(input.evidence);
 }
 
 fn may_be_harmless(

@@ -3,7 +3,7 @@
 use itertools::Itertools;
 
 use crate::advice::change::Change;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::{Hazard, RuleId};
 use crate::diagnose::repair::REMOVE_FORCE_FLAG;
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, local_member};
@@ -21,23 +21,23 @@ pub const RULES: &[Rule] = &[Rule {
     ..Rule::DEFAULT
 }];
 
-fn unsafe_settings(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let Some((etcd, row)) = input.view.local_row() else { return };
-    let is_alone = input.view.member_count() == 1;
+fn unsafe_settings(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let Some((etcd, row)) = input.evidence.local_row() else { return };
+    let is_alone = input.evidence.member_count() == 1;
     if etcd.has_force_new_cluster {
         let line = sentence!(
             "{} has --force-new-cluster: each start removes all other members",
-            local_member(input.view, etcd)
+            local_member(input.evidence, etcd)
         );
         let severity = if is_alone { Severity::Warning } else { Severity::Critical };
         let f = found.add(severity, row.id, line, Change::new(REMOVE_FORCE_FLAG).measured());
         f.settings.push("force-new-cluster".into());
-        f.past_statement = sentence!("{} had --force-new-cluster", local_member(input.view, etcd));
+        f.past_statement = sentence!("{} had --force-new-cluster", local_member(input.evidence, etcd));
     }
     let unmounted =
         etcd.containers.iter().map(|c| &c.installation).filter(|c| c.unmounted_data_dir.is_some());
     // The advice stops a member.
-    if input.view.members.iter().all(|m| m.state.is_healthy())
+    if input.evidence.members.iter().all(|m| m.state.is_healthy())
         && let Some(advice) = unmounted.clone().find_map(Installation::volume_advice).map(Change::measured)
     {
         let names = unmounted.map(|c| c.fill("{container}", &[])).join(", ");

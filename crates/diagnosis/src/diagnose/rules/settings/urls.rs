@@ -11,7 +11,7 @@ use crate::advice::guide::ROLLING_RESTART;
 use crate::advice::network::{listener_advice, name_advice};
 use crate::advice::next_step::NextStep;
 use crate::advice::reconfigure::restart;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::rules::rule::FindingCollector;
 use crate::model::endpoint::parse_urls;
 use crate::model::host::settings::MemberSettings;
@@ -88,7 +88,7 @@ fn advise_on_unserved(url: &Endpoint, setting: &str) -> NextStep {
     listener_advice(url).then(add.only_if("unless a proxy serves it"))
 }
 
-pub fn unusable(input: &Evidence<'_>, found: &mut FindingCollector) {
+pub fn unusable(input: &RuleInput<'_>, found: &mut FindingCollector) {
     for m in configured_members(input) {
         if let Some(lost) = find_lost_listener(m.settings) {
             let line = sentence!("{} {}", m.row, &lost.text);
@@ -98,7 +98,7 @@ pub fn unusable(input: &Evidence<'_>, found: &mut FindingCollector) {
                     Severity::Warning,
                     &[lost.setting],
                     line,
-                    lost.advice(&input.view.installation()),
+                    lost.advice(&input.evidence.installation()),
                 );
                 continue;
             }
@@ -111,14 +111,14 @@ pub fn unusable(input: &Evidence<'_>, found: &mut FindingCollector) {
         }
         check_client_url(&m, found);
     }
-    check_local_urls(input.view, found);
-    check_proxy(input.view, found);
-    found.join_common(input.view);
+    check_local_urls(input.evidence, found);
+    check_proxy(input.evidence, found);
+    found.join_common(input.evidence);
 }
 
-fn check_peer_url(input: &Evidence<'_>, m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
+fn check_peer_url(input: &RuleInput<'_>, m: &ConfiguredMember<'_>, found: &mut FindingCollector) {
     let urls = parse_urls(&m.row.peer_urls);
-    let has_peers = input.view.member_count() > 1;
+    let has_peers = input.evidence.member_count() > 1;
     if let Some(url) = urls.first()
         && m.is_peer_url_elsewhere()
     {

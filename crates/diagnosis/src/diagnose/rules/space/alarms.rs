@@ -33,7 +33,7 @@ use crate::advice::change::{Change, harmless};
 use crate::advice::guide::make_room;
 use crate::advice::liveness::{ignore_probe, raise_probe};
 use crate::advice::next_step::{Action, NextStep};
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::SizeThreshold::PercentOfQuota;
 use crate::diagnose::finding::{Finding, FindingKind, Layer, Pane, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
@@ -105,20 +105,20 @@ fn is_of_whole_cluster(view: &ClusterView, kind: AlarmKind) -> bool {
     view.alarm_member_ids(kind).any(|id| id == Alarm::WHOLE_CLUSTER)
 }
 
-fn corrupt(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let Some(raisers) = name_raisers(input.view, AlarmKind::Corrupt) else { return };
+fn corrupt(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let Some(raisers) = name_raisers(input.evidence, AlarmKind::Corrupt) else { return };
     let line = sentence!("CORRUPT raised by {}: writes fail", &raisers);
     let finding = found.add(Severity::Critical, None, line, advise_on_corruption(input));
     finding.cause = Some(Cause::Corruption);
     finding.past_statement = sentence!("CORRUPT was raised by {}", raisers);
-    if is_of_whole_cluster(input.view, AlarmKind::Corrupt) {
+    if is_of_whole_cluster(input.evidence, AlarmKind::Corrupt) {
         finding.add_evidence(
             "etcd names no member: the data differs, and no majority shows which member is wrong",
         );
     }
 }
 
-fn advise_on_corruption(input: &Evidence<'_>) -> NextStep {
+fn advise_on_corruption(input: &RuleInput<'_>) -> NextStep {
     if let Some(check) = input.sources.hashes {
         if proves_same_data(input, check) {
             let text = "disarm the alarm: the hash check found the same data on all members";
@@ -133,11 +133,11 @@ fn advise_on_corruption(input: &Evidence<'_>) -> NextStep {
 }
 
 /// The dashboard keeps an old hash check. A check also skips learners, and members that do not respond.
-fn proves_same_data(input: &Evidence<'_>, check: &HashCheck) -> bool {
+fn proves_same_data(input: &RuleInput<'_>, check: &HashCheck) -> bool {
     let HashCheckResult::Same { members, .. } = check.agreement() else { return false };
-    members == input.view.member_count()
-        && Some(check.revision) >= input.view.revision
-        && time_between(check.at, input.view.at) < MAX_HASH_AGE
+    members == input.evidence.member_count()
+        && Some(check.revision) >= input.evidence.revision
+        && time_between(check.at, input.evidence.at) < MAX_HASH_AGE
 }
 
 /// What NOSPACE does and why, and the steps that end it.
@@ -148,12 +148,12 @@ struct NoSpaceAdvice {
 
 const PUTS_FAIL: &str = "puts fail on every member";
 
-fn no_space(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let view = input.view;
-    let Some(raisers) = name_raisers(view, AlarmKind::NoSpace) else { return };
-    let NoSpaceAdvice { effect, mut next } = match full_db(view) {
+fn no_space(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let evidence = input.evidence;
+    let Some(raisers) = name_raisers(evidence, AlarmKind::NoSpace) else { return };
+    let NoSpaceAdvice { effect, mut next } = match full_db(evidence) {
         Some(db) => advise_on_full_db(input, &db),
-        None => NoSpaceAdvice { effect: PUTS_FAIL.into(), next: advise_without_full_db(view) },
+        None => NoSpaceAdvice { effect: PUTS_FAIL.into(), next: advise_without_full_db(evidence) },
     };
     let recovers = next.steps().iter().any(|step| step.action() == Some(&Action::Recover));
     let fatal_stall = if recovers { find_fatal_stall(input) } else { None };
@@ -173,12 +173,12 @@ fn no_space(input: &Evidence<'_>, found: &mut FindingCollector) {
     if let Some(FatalStall { problem, .. }) = fatal_stall {
         finding.add_evidence(problem);
     }
-    if let Some(since) = input.history.time_since_failed_recovery(view) {
+    if let Some(since) = input.history.time_since_failed_recovery(evidence) {
         finding.add_observation(format!("the last recovery ended {} ago", age(since)));
     }
     finding.cause = Some(Cause::QuotaFull);
     finding.past_statement = sentence!("NOSPACE was raised by {}", raisers);
-    for m in view.responding() {
+    for m in evidence.responding() {
         if let Some(size) = m.db_size() {
             finding.add_evidence(describe_sizes(m, size));
         }
@@ -192,16 +192,16 @@ struct FatalStall {
     is_certain: bool,
 }
 
-fn find_fatal_stall(input: &Evidence<'_>) -> Option<FatalStall> {
-    let view = input.view;
+fn find_fatal_stall(input: &RuleInput<'_>) -> Option<FatalStall> {
+    let evidence = input.evidence;
     let history = &input.history.defragmentations;
-    let past = [history.list(view), history.journal.clone()].concat();
-    let is_compacted = view.revision.is_some() && view.compact_revision >= view.revision;
+    let past = [history.list(evidence), history.journal.clone()].concat();
+    let is_compacted = evidence.revision.is_some() && evidence.compact_revision >= evidence.revision;
     let mut found = None;
-    for m in view.voters().filter(|m| m.state.is_responding()) {
+    for m in evidence.voters().filter(|m| m.state.is_responding()) {
         let forecast = StallForecast::new(m, &past, None);
-        let Some(problem) = view.find_fatal_stall(m, forecast) else { continue };
-        if is_compacted || view.is_stall_fatal_after_compaction(m, forecast) {
+        let Some(problem) = evidence.find_fatal_stall(m, forecast) else { continue };
+        if is_compacted || evidence.is_stall_fatal_after_compaction(m, forecast) {
             return Some(FatalStall { problem, is_certain: true });
         }
         let problem = sentence!("unless the compaction frees enough, {}", problem);
@@ -211,13 +211,14 @@ fn find_fatal_stall(input: &Evidence<'_>) -> Option<FatalStall> {
 }
 
 /// Writes fill each db alike. If one is still small, the full member has only missed the recovery.
-fn has_returned(input: &Evidence<'_>) -> bool {
-    let mut shares = input.view.responding().filter_map(|m| Some(m.db_size()?.share_of(m.quota().bytes()?)));
-    input.history.time_since_failed_recovery(input.view).is_some()
+fn has_returned(input: &RuleInput<'_>) -> bool {
+    let mut shares =
+        input.evidence.responding().filter_map(|m| Some(m.db_size()?.share_of(m.quota().bytes()?)));
+    input.history.time_since_failed_recovery(input.evidence).is_some()
         && shares.all(|share| share >= MOSTLY_IN_USE)
 }
 
-fn advise_on_full_db(input: &Evidence<'_>, db: &QuotaUse<'_>) -> NoSpaceAdvice {
+fn advise_on_full_db(input: &RuleInput<'_>, db: &QuotaUse<'_>) -> NoSpaceAdvice {
     if let Some(advice) = advise_on_too_much_data(input, db) {
         return advice;
     }
@@ -229,7 +230,7 @@ fn advise_on_full_db(input: &Evidence<'_>, db: &QuotaUse<'_>) -> NoSpaceAdvice {
     } else if has_returned(input) {
         let find = harmless!("find the client that writes so much").by_action(Action::ShowWriters);
         let limit = Change::new("throttle it or delete its keys, or raise the quota").measured();
-        find.then(input.view.quota_advice(limit)).then(recover_step())
+        find.then(input.evidence.quota_advice(limit)).then(recover_step())
     } else if free_pages.is_some() {
         Change::new("compact if needed, defragment, then disarm the alarm")
             .by_action(Action::Recover)
@@ -246,10 +247,10 @@ fn advise_on_full_db(input: &Evidence<'_>, db: &QuotaUse<'_>) -> NoSpaceAdvice {
 
 /// Returns `None` unless live keys or a long retention fill the db. Then a recovery alone does not help for
 /// long.
-fn advise_on_too_much_data(input: &Evidence<'_>, db: &QuotaUse<'_>) -> Option<NoSpaceAdvice> {
+fn advise_on_too_much_data(input: &RuleInput<'_>, db: &QuotaUse<'_>) -> Option<NoSpaceAdvice> {
     let in_use = db.member.in_use()?;
     let share_in_use = in_use.share_of(db.quota);
-    if share_in_use < MOSTLY_IN_USE || input.view.advise_larger_quota(db.size).is_some() {
+    if share_in_use < MOSTLY_IN_USE || input.evidence.advise_larger_quota(db.size).is_some() {
         return None;
     }
     if let Some(keys) = live_keys::find(input, in_use) {

@@ -14,7 +14,7 @@ use itertools::Itertools;
 use jiff::Timestamp;
 
 use crate::advice::change::{Change, harmless};
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::{FindingKind, Layer, MemberKey, Pane, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, details};
 use crate::model::cluster::defragmentation::{Defragmentation, LONG_STALL};
@@ -54,14 +54,15 @@ const MIN_USEFUL_INTERVAL: Duration = Duration::from_secs(300);
 /// A job has stopped if it has missed two runs, and at least this time has passed.
 const MIN_PAUSE: Duration = Duration::from_secs(60);
 
-fn running(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let members = input.view.members.iter().filter(|m| m.state == MemberState::Defragmenting).collect_vec();
+fn running(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let members =
+        input.evidence.members.iter().filter(|m| m.state == MemberState::Defragmenting).collect_vec();
     // An endpoint without an id can lead to one of these voters.
     let voters = members.iter().copied().filter(|m| m.is_voter()).collect_vec();
-    let are_all_blocked = !voters.is_empty() && voters.len() == input.view.voter_count();
+    let are_all_blocked = !voters.is_empty() && voters.len() == input.evidence.voter_count();
     let severity = if are_all_blocked { Severity::Critical } else { Severity::Warning };
     if voters.len() > 1 {
-        let place = Part::place(input.view, voters.iter().copied());
+        let place = Part::place(input.evidence, voters.iter().copied());
         let line = sentence!("defragmentations run at the same time{}", place.clone());
         let next = harmless!("wait, and restart no member").then(
             Change::new("let them defragment one member at a time").only_if("if jobs have started them"),
@@ -82,13 +83,13 @@ fn running(input: &Evidence<'_>, found: &mut FindingCollector) {
     }
 }
 
-fn repeated(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let view = input.view;
-    let all = input.history.defragmentations.list(view);
+fn repeated(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let evidence = input.evidence;
+    let all = input.history.defragmentations.list(evidence);
     let mut members = Vec::new();
     let mut stalls = Vec::<&Defragmentation>::new();
-    for m in &view.members {
-        if let Some(series) = m.id.and_then(|id| find_series(&all, id, view.at)) {
+    for m in &evidence.members {
+        if let Some(series) = m.id.and_then(|id| find_series(&all, id, evidence.at)) {
             members.push(m);
             stalls.extend(series);
         }
@@ -97,11 +98,11 @@ fn repeated(input: &Evidence<'_>, found: &mut FindingCollector) {
     let line = sentence!(
         "repeated defragmentations block clients for up to {}{}",
         latency(longest),
-        Part::place(view, members.iter().copied())
+        Part::place(evidence, members.iter().copied())
     );
     let find = match stalls.iter().find_map(|run| Some((run.client?, run.member))) {
         Some((client, member)) if client.is_loopback() => {
-            harmless!("find the job on the host of {}", view.named(member))
+            harmless!("find the job on the host of {}", evidence.named(member))
         }
         Some((client, _)) => harmless!("find the job that connects from {client}"),
         None => harmless!("find the job: a cron job, a timer or an operator"),
@@ -115,7 +116,7 @@ fn repeated(input: &Evidence<'_>, found: &mut FindingCollector) {
             Some(size) => format!("the last one reclaimed {size}"),
             None => "the reclaimed space is unknown".into(),
         };
-        f.add_evidence(sentence!("{}: {count} within an hour; {gain}", view.named(series[0].member)));
+        f.add_evidence(sentence!("{}: {count} within an hour; {gain}", evidence.named(series[0].member)));
     }
 }
 

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use crate::advice::change::{Change, harmless};
 use crate::advice::full_disk::advise_on_unsearched_disk;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::{Finding, Hazard, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, has_unhealthy_member, involved_members};
@@ -28,21 +28,23 @@ pub const RULES: &[Rule] = &[Rule {
     find: disk_space,
     settings: &["data-dir", "wal-dir"],
     is_hidden: |f, input| input.history.is_in_maintenance() || has_unhealthy_member(f, input),
-    is_measured: |f, input| involved_members(f, input.view).iter().all(|m| input.view.data_disk(m).is_some()),
+    is_measured: |f, input| {
+        involved_members(f, input.evidence).iter().all(|m| input.evidence.data_disk(m).is_some())
+    },
     hazard: Some((Hazard::FullDisk, Severity::Critical)),
     ..Rule::DEFAULT
 }];
 
-fn disk_space(input: &Evidence<'_>, found: &mut FindingCollector) {
-    for m in &input.view.members {
-        let Some(disk) = input.view.data_disk(m) else { continue };
+fn disk_space(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    for m in &input.evidence.members {
+        let Some(disk) = input.evidence.data_disk(m) else { continue };
         check_wal_disk(input, m, disk, found);
         check_data_disk(input, m, disk, found);
     }
-    found.join_common(input.view);
+    found.join_common(input.evidence);
 }
 
-fn check_wal_disk(input: &Evidence<'_>, m: &MemberView, disk: &DataDisk, found: &mut FindingCollector) {
+fn check_wal_disk(input: &RuleInput<'_>, m: &MemberView, disk: &DataDisk, found: &mut FindingCollector) {
     let Some(free) = disk.wal_free else { return };
     if free >= LOW_SPACE {
         return;
@@ -62,7 +64,7 @@ fn check_wal_disk(input: &Evidence<'_>, m: &MemberView, disk: &DataDisk, found: 
     finding.key.subject = Some("WAL".into());
 }
 
-fn check_data_disk(input: &Evidence<'_>, m: &MemberView, disk: &DataDisk, found: &mut FindingCollector) {
+fn check_data_disk(input: &RuleInput<'_>, m: &MemberView, disk: &DataDisk, found: &mut FindingCollector) {
     // During a defragmentation the member does not respond, and the copy already takes its space.
     let is_settled = m.state.is_responding() && !input.history.is_in_maintenance();
     let (space, limit) = match m.space_to_defragment() {
@@ -88,8 +90,8 @@ fn check_data_disk(input: &Evidence<'_>, m: &MemberView, disk: &DataDisk, found:
     finding.add_evidence(format!("{} of {} are free", disk.free, disk.size));
 }
 
-fn full_disks<'a>(input: &Evidence<'a>, m: &MemberView) -> &'a [FullDisk] {
-    input.view.local_etcd_of(m).map_or(&[], |etcd| &etcd.storage.full_disks)
+fn full_disks<'a>(input: &RuleInput<'a>, m: &MemberView) -> &'a [FullDisk] {
+    input.evidence.local_etcd_of(m).map_or(&[], |etcd| &etcd.storage.full_disks)
 }
 
 /// Shows what takes the space of `disk` below the line of the finding.

@@ -14,7 +14,7 @@
 use super::quota::{advise_on_space, describe_sizes, near_quota};
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::{Action, NextStep};
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::SizeThreshold::PercentOfDbSize;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::{FindingKind, Pane, RuleId};
@@ -32,7 +32,7 @@ pub const RULES: &[Rule] = &[Rule {
     pane: Pane::Sizes(PercentOfDbSize(IN_USE_WARNING)),
     find: fragmentation,
     kind: FindingKind::Fragmentation,
-    is_hidden: |f, input| input.view.members.iter().any(is_fragmented) || has_unhealthy_member(f, input),
+    is_hidden: |f, input| input.evidence.members.iter().any(is_fragmented) || has_unhealthy_member(f, input),
     ..Rule::DEFAULT
 }];
 
@@ -47,7 +47,7 @@ struct FragmentedDb<'a> {
 }
 
 impl<'a> FragmentedDb<'a> {
-    fn find(input: &Evidence<'_>, member: &'a MemberView) -> Option<Self> {
+    fn find(input: &RuleInput<'_>, member: &'a MemberView) -> Option<Self> {
         let size = member.db_size()?;
         let reclaimable_now = size.saturating_sub(member.in_use()?);
         let earlier = member.id.and_then(|id| input.history.max_reclaimable(id, size));
@@ -64,8 +64,8 @@ impl<'a> FragmentedDb<'a> {
 }
 
 /// Returns the dbs of the finding. The one with the smallest share in use is first.
-fn fragmented_dbs<'a>(input: &Evidence<'a>) -> Vec<FragmentedDb<'a>> {
-    let mut dbs: Vec<_> = input.view.responding().filter_map(|m| FragmentedDb::find(input, m)).collect();
+fn fragmented_dbs<'a>(input: &RuleInput<'a>) -> Vec<FragmentedDb<'a>> {
+    let mut dbs: Vec<_> = input.evidence.responding().filter_map(|m| FragmentedDb::find(input, m)).collect();
     // etcd does not defragment learners.
     if dbs.iter().any(|db| !db.member.learner) {
         dbs.retain(|db| !db.member.learner);
@@ -74,8 +74,8 @@ fn fragmented_dbs<'a>(input: &Evidence<'a>) -> Vec<FragmentedDb<'a>> {
     dbs
 }
 
-fn fragmentation(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let view = input.view;
+fn fragmentation(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let evidence = input.evidence;
     if is_quota_reached_by_free_pages(input) {
         return;
     }
@@ -85,7 +85,7 @@ fn fragmentation(input: &Evidence<'_>, found: &mut FindingCollector) {
     let severity = if is_warning { Severity::Warning } else { Severity::Note };
     let min_percent_in_use = if is_warning { IN_USE_WARNING } else { IN_USE_NOTE };
 
-    let place = Part::place(view, dbs.iter().map(|db| db.member));
+    let place = Part::place(evidence, dbs.iter().map(|db| db.member));
     let line = describe_reclaimable(worst, dbs.len(), &place);
     let finding = found.add(severity, None, line, advise(input, &dbs));
     finding.pane = Pane::Sizes(PercentOfDbSize(min_percent_in_use));
@@ -99,7 +99,7 @@ fn fragmentation(input: &Evidence<'_>, found: &mut FindingCollector) {
         finding.add_evidence(describe_sizes(db.member, db.size));
     }
     // etcd maps the whole file into its memory.
-    if view.installation().row().embedded_in.is_none()
+    if evidence.installation().row().embedded_in.is_none()
         && let Some(memory) = worst.member.metrics.as_ref().and_then(|sample| sample.resident_memory)
     {
         finding.add_evidence(sentence!("{} uses {memory} of memory", worst.member));
@@ -107,8 +107,8 @@ fn fragmentation(input: &Evidence<'_>, found: &mut FindingCollector) {
 }
 
 /// Returns whether the finding about the quota or about NOSPACE already leads to a defragmentation.
-fn is_quota_reached_by_free_pages(input: &Evidence<'_>) -> bool {
-    let near = near_quota(input.view);
+fn is_quota_reached_by_free_pages(input: &RuleInput<'_>) -> bool {
+    let near = near_quota(input.evidence);
     let Some(fullest) = near.first() else { return false };
     advise_on_space(input, fullest).action() == Some(&Action::Defragment)
 }
@@ -128,19 +128,19 @@ fn measure(share_in_use: f64, min_percent_in_use: u8) -> Measurement {
     Measurement::new(1.0 - share_in_use, limit, Unit::Share)
 }
 
-fn advise(input: &Evidence<'_>, dbs: &[FragmentedDb<'_>]) -> NextStep {
-    let view = input.view;
+fn advise(input: &RuleInput<'_>, dbs: &[FragmentedDb<'_>]) -> NextStep {
+    let evidence = input.evidence;
     if dbs.iter().all(|db| db.member.learner) {
         let promote = Change::new("promote it first: etcd does not defragment learners");
-        return view.installation().learner_advice(promote).only_if("if it should become a voter");
+        return evidence.installation().learner_advice(promote).only_if("if it should become a voter");
     }
-    if view.lacks_only_hidden_voters() {
+    if evidence.lacks_only_hidden_voters() {
         return Change::new("defragment on each host, one at a time")
             .by_action(Action::Defragment)
             .measured();
     }
-    if view.healthy_voter_count() < view.voter_count() {
-        if view.out_of_reach().next().is_some() {
+    if evidence.healthy_voter_count() < evidence.voter_count() {
+        if evidence.out_of_reach().next().is_some() {
             return harmless!("use --endpoints with a tunnel or another URL for each member")
                 .then(Change::new("then defragment").measured());
         }

@@ -17,7 +17,7 @@ use itertools::Itertools;
 use crate::advice::change::{Change, harmless};
 use crate::advice::guide::make_room;
 use crate::advice::next_step::{Action, NextStep};
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::model::keys::{KeyGroup, KeyLevel, KeySizes, SizeEstimate};
 use crate::model::text::shortened;
 use crate::model::units::{percent, thousands};
@@ -46,12 +46,12 @@ impl LiveKeys {
     }
 
     /// Returns the steps that come before a compaction.
-    pub fn advice(&self, input: &Evidence<'_>) -> NextStep {
+    pub fn advice(&self, input: &RuleInput<'_>) -> NextStep {
         if self.is_known {
-            return input.view.quota_advice(make_room().measured());
+            return input.evidence.quota_advice(make_room().measured());
         }
         let look = harmless!("see whether live keys or old revisions fill it").by_action(Action::ShowSizes);
-        input.view.quota_advice(look.then(make_room().only_if("if live keys fill it")))
+        input.evidence.quota_advice(look.then(make_room().only_if("if live keys fill it")))
     }
 }
 
@@ -61,10 +61,10 @@ pub fn recover() -> NextStep {
 }
 
 /// Returns `None` if a compaction may free enough of `in_use`.
-pub fn find(input: &Evidence<'_>, in_use: Bytes) -> Option<LiveKeys> {
+pub fn find(input: &RuleInput<'_>, in_use: Bytes) -> Option<LiveKeys> {
     // After a later write, the keys may be gone.
     if let Some(sizes) = input.current_sizes()
-        && Some(sizes.revision) >= input.view.revision
+        && Some(sizes.revision) >= input.evidence.revision
     {
         return from_sizes(sizes, in_use);
     }
@@ -77,7 +77,7 @@ pub fn find(input: &Evidence<'_>, in_use: Bytes) -> Option<LiveKeys> {
     from_counts(input, in_use)
 }
 
-fn from_estimate(input: &Evidence<'_>, estimate: &SizeEstimate, in_use: Bytes) -> Option<LiveKeys> {
+fn from_estimate(input: &RuleInput<'_>, estimate: &SizeEstimate, in_use: Bytes) -> Option<LiveKeys> {
     let total = estimate.total();
     let are_most_keys_live = count_if_most(input).is_some();
     // Pages that are in use can be half empty.
@@ -125,7 +125,7 @@ fn describe_groups<'a>(
 
 /// Returns the number of live keys if there are few old revisions.
 /// The counts cannot show that these are large.
-pub fn count_if_most(input: &Evidence<'_>) -> Option<u64> {
+pub fn count_if_most(input: &RuleInput<'_>) -> Option<u64> {
     let keys = input.fresh_metrics().filter_map(|sample| sample.keys).max()?;
     let (kept, compact_revision) = input.kept_revisions()?;
     // Before the first compaction, the kept revisions include the one that has created each key.
@@ -133,7 +133,7 @@ pub fn count_if_most(input: &Evidence<'_>) -> Option<u64> {
     if old < keys / 4 { Some(keys) } else { None }
 }
 
-fn from_counts(input: &Evidence<'_>, in_use: Bytes) -> Option<LiveKeys> {
+fn from_counts(input: &RuleInput<'_>, in_use: Bytes) -> Option<LiveKeys> {
     let keys = count_if_most(input)?;
     let size = Bytes(in_use.0.checked_div(keys)?);
     Some(LiveKeys {

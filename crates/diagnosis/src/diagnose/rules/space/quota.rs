@@ -21,7 +21,7 @@ use super::retention::{self, FULL_IN_USE, LongRetention};
 use crate::advice::change::{Change, harmless};
 use crate::advice::guide::{RAISE_QUOTA, make_room};
 use crate::advice::next_step::{Action, NextStep};
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::SizeThreshold::PercentOfQuota;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::{Finding, FindingKind, Layer, MemberKey, Onset, Pane, RuleId};
@@ -86,8 +86,8 @@ pub(super) fn is_write_load(finding: &Finding) -> bool {
     finding.layer == Some(Layer::Load) && finding.pane == Pane::Clients(ClientOrder::Writes)
 }
 
-fn is_hidden_by_alarm(finding: &Finding, input: &Evidence<'_>) -> bool {
-    input.view.has_no_space() || has_unhealthy_member(finding, input)
+fn is_hidden_by_alarm(finding: &Finding, input: &RuleInput<'_>) -> bool {
+    input.evidence.has_no_space() || has_unhealthy_member(finding, input)
 }
 
 /// How much of its quota the db of a member takes.
@@ -132,16 +132,16 @@ pub(super) fn full_db(view: &ClusterView) -> Option<QuotaUse<'_>> {
 }
 
 /// One finding for all members, because they hold the same data.
-fn nearly_full(input: &Evidence<'_>, found: &mut FindingCollector) {
-    if input.view.has_no_space() {
+fn nearly_full(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    if input.evidence.has_no_space() {
         return;
     }
-    let near = near_quota(input.view);
+    let near = near_quota(input.evidence);
     let Some(fullest) = near.first() else { return };
     let Some(severity) = quota_severity(fullest.share()) else { return };
     let limit = if severity == Severity::Critical { QUOTA_CRITICAL } else { QUOTA_WARNING };
 
-    let place = Part::place(input.view, near.iter().map(|db| db.member));
+    let place = Part::place(input.evidence, near.iter().map(|db| db.member));
     let start = if near.len() > 1 { "db at up to " } else { "db at " };
     let line = sentence!("{}{} of quota{}", start, Part::VALUE, &place)
         .with_detail(" ", format!("({} of {})", fullest.size, fullest.quota));
@@ -155,8 +155,8 @@ fn nearly_full(input: &Evidence<'_>, found: &mut FindingCollector) {
 }
 
 /// Returns the steps that free space. The cases are at the top of this file.
-pub(super) fn advise_on_space(input: &Evidence<'_>, db: &QuotaUse<'_>) -> NextStep {
-    if let Some(next) = input.view.advise_larger_quota(db.size) {
+pub(super) fn advise_on_space(input: &RuleInput<'_>, db: &QuotaUse<'_>) -> NextStep {
+    if let Some(next) = input.evidence.advise_larger_quota(db.size) {
         return next;
     }
     let in_use = db.member.in_use().unwrap_or(db.size);
@@ -173,7 +173,7 @@ pub(super) fn advise_on_space(input: &Evidence<'_>, db: &QuotaUse<'_>) -> NextSt
     if let Some(LongRetention { cause, remedy }) = retention::find(input) {
         return compact.then(harmless!("keep fewer revisions: {cause}")).then(remedy.measured());
     }
-    input.view.quota_advice(compact.then(make_room().only_if("if that frees little")))
+    input.evidence.quota_advice(compact.then(make_room().only_if("if that frees little")))
 }
 
 /// Returns a text such as `m1: db 1.45 GiB, 45 MiB in use, quota 2.00 GiB`.
@@ -184,8 +184,8 @@ pub(super) fn describe_sizes(m: &MemberView, size: Bytes) -> Sentence {
 }
 
 /// Returns `None` unless a db is full, and less than half of its quota is in use.
-pub fn describe_free_pages(input: &Evidence<'_>) -> Option<Sentence> {
-    let db = full_db(input.view)?;
+pub fn describe_free_pages(input: &RuleInput<'_>) -> Option<Sentence> {
+    let db = full_db(input.evidence)?;
     let in_use = db.member.in_use()?;
     if in_use.share_of(db.quota) >= MOSTLY_IN_USE {
         return None;
@@ -193,10 +193,10 @@ pub fn describe_free_pages(input: &Evidence<'_>) -> Option<Sentence> {
     Some(db.describe_use(in_use))
 }
 
-fn quota_soon(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let view = input.view;
+fn quota_soon(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let evidence = input.evidence;
     let mut filling = Vec::new();
-    for m in view.responding() {
+    for m in evidence.responding() {
         if let Some(growth) = forecast(m, input.history).growth()
             && growth.is_full_soon
         {
@@ -212,8 +212,8 @@ fn quota_soon(input: &Evidence<'_>, found: &mut FindingCollector) {
         sentence!("the db may be full in about {}", Part::VALUE)
     };
     // All members store the same writes, so the line names members only if some are not affected.
-    if filling.len() < view.responding().count() {
-        line.push(Part::place(view, filling.iter().map(|(m, _)| *m)));
+    if filling.len() < evidence.responding().count() {
+        line.push(Part::place(evidence, filling.iter().map(|(m, _)| *m)));
     }
     line.push(format!(": it grows by {}", earliest.describe_rate()));
     let next = harmless!("see the top writers")
@@ -230,18 +230,18 @@ fn quota_soon(input: &Evidence<'_>, found: &mut FindingCollector) {
     finding.add_evidence("warning if the db reaches the quota within 4 h");
 }
 
-fn quota_settings(input: &Evidence<'_>, found: &mut FindingCollector) {
-    let members = input.view.responding().filter(|m| m.quota() != Quota::Unknown).collect_vec();
+fn quota_settings(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let members = input.evidence.responding().filter(|m| m.quota() != Quota::Unknown).collect_vec();
     report_large_quota(input, &members, found);
     report_different_quotas(input, &members, found);
 }
 
 /// The note has the quota of the first such member, and names all members with that quota.
-fn report_large_quota(input: &Evidence<'_>, members: &[&MemberView], found: &mut FindingCollector) {
-    let view = input.view;
+fn report_large_quota(input: &RuleInput<'_>, members: &[&MemberView], found: &mut FindingCollector) {
+    let evidence = input.evidence;
     let Some(first) = members.iter().find(|m| max_db_size(m) > MAX_QUOTA) else { return };
     let quota = first.quota().bytes();
-    let place = Part::place(view, members.iter().copied().filter(|m| m.quota().bytes() == quota));
+    let place = Part::place(evidence, members.iter().copied().filter(|m| m.quota().bytes() == quota));
     let (line, next) = match quota {
         Some(quota) => (
             sentence!("the quota is {quota}{}, and etcd suggests at most {MAX_QUOTA}", place),
@@ -254,12 +254,12 @@ fn report_large_quota(input: &Evidence<'_>, members: &[&MemberView], found: &mut
                 .then(Change::new("set a quota").only_if("unless this is intended")),
         ),
     };
-    let finding = found.add(Severity::Note, None, line, view.quota_advice(next));
+    let finding = found.add(Severity::Note, None, line, evidence.quota_advice(next));
     finding.measurement = quota.map(|quota| Measurement::from_count(quota.0, MAX_QUOTA.0, Unit::Bytes));
     finding.key.subject = Some("large".into());
 }
 
-fn report_different_quotas(input: &Evidence<'_>, members: &[&MemberView], found: &mut FindingCollector) {
+fn report_different_quotas(input: &RuleInput<'_>, members: &[&MemberView], found: &mut FindingCollector) {
     let Some(smallest) = members.iter().min_by_key(|m| max_db_size(m)) else { return };
     let Some(largest) = members.iter().max_by_key(|m| max_db_size(m)) else { return };
     if smallest.quota().bytes() == largest.quota().bytes() {
@@ -269,7 +269,7 @@ fn report_different_quotas(input: &Evidence<'_>, members: &[&MemberView], found:
     let large = describe_quota(largest);
     let line = sentence!("quotas differ: {} has {small}, {} has {large}", *smallest, *largest);
     let next = Change::new("give all members the same quota").measured();
-    let finding = found.add(Severity::Warning, None, line, input.view.quota_advice(next));
+    let finding = found.add(Severity::Warning, None, line, input.evidence.quota_advice(next));
     for &m in members {
         finding.add_evidence(sentence!("{}: quota {}", m, describe_quota(m)));
     }

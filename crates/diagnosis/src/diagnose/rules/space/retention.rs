@@ -8,7 +8,7 @@
 use crate::advice::change::Change;
 use crate::advice::next_step::Action;
 use crate::advice::setting::AdvisedSetting;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::model::cluster::MOSTLY_IN_USE;
 use crate::model::cluster::upgrade::minor_of;
 use crate::model::host::{Retention, is_zero};
@@ -28,40 +28,40 @@ pub struct LongRetention {
 }
 
 /// Returns whether there is evidence that Kubernetes uses this cluster, and compacts it.
-pub fn has_api_server(input: &Evidence<'_>) -> bool {
-    let mut hosts = input.view.members.iter().filter_map(|m| input.view.known_host(m));
+pub fn has_api_server(input: &RuleInput<'_>) -> bool {
+    let mut hosts = input.evidence.members.iter().filter_map(|m| input.evidence.known_host(m));
     match hosts.find_map(|host| host.api_server_interval.as_ref().ok()) {
         Some(interval) => !is_zero(interval),
-        None => input.view.installation().kind.is_control_plane(),
+        None => input.evidence.installation().kind.is_control_plane(),
     }
 }
 
 /// Returns the retention of a member on this host, unless an API server compacts long before it.
-pub fn configured(input: &Evidence<'_>) -> Option<Retention> {
+pub fn configured(input: &RuleInput<'_>) -> Option<Retention> {
     if has_api_server(input) {
         return None;
     }
     input
-        .view
+        .evidence
         .members
         .iter()
-        .find_map(|m| input.view.known_host(m)?.flags.as_ref().ok()?.retention(minor_of(m)))
+        .find_map(|m| input.evidence.known_host(m)?.flags.as_ref().ok()?.retention(minor_of(m)))
 }
 
 /// Returns the share of the quota that is in use, if most revisions in the db are old ones.
-pub fn share_of_old_revisions(input: &Evidence<'_>) -> Option<f64> {
+pub fn share_of_old_revisions(input: &RuleInput<'_>) -> Option<f64> {
     let (kept, _) = input.kept_revisions()?;
     let keys = input.fresh_metrics().filter_map(|sample| sample.keys).max()?;
     if kept / 2 <= keys {
         return None;
     }
-    let shares = input.view.responding().filter_map(|m| Some(m.in_use()?.share_of(m.quota().bytes()?)));
+    let shares = input.evidence.responding().filter_map(|m| Some(m.in_use()?.share_of(m.quota().bytes()?)));
     shares.max_by(f64::total_cmp)
 }
 
 /// Returns a shorter retention. `None` if the writes between two compactions are too much already.
 #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
-fn suggest(input: &Evidence<'_>, retention: Retention, kept: u64, share: f64) -> Option<AdvisedSetting> {
+fn suggest(input: &RuleInput<'_>, retention: Retention, kept: u64, share: f64) -> Option<AdvisedSetting> {
     let part_to_keep = (GOOD_SHARE / share).min(1.0);
     match retention {
         Retention::Revisions(count) => {
@@ -74,7 +74,7 @@ fn suggest(input: &Evidence<'_>, retention: Retention, kept: u64, share: f64) ->
         Retention::Period(time) => {
             let started_at = input.fresh_metrics().filter_map(|sample| sample.started_at).min();
             let time_to_fill = match started_at {
-                Some(at) => time_between(at, input.view.at).min(time),
+                Some(at) => time_between(at, input.evidence.at).min(time),
                 None => time,
             };
             let minutes = (time_to_fill.mul_f64(part_to_keep).as_secs() / 60).clamp(1, 60);
@@ -87,7 +87,7 @@ fn suggest(input: &Evidence<'_>, retention: Retention, kept: u64, share: f64) ->
 }
 
 /// Returns `None` unless old revisions fill the db, although it is compacted automatically.
-pub fn find(input: &Evidence<'_>) -> Option<LongRetention> {
+pub fn find(input: &RuleInput<'_>) -> Option<LongRetention> {
     let share = share_of_old_revisions(input)?;
     let (kept, _) = input.kept_revisions()?;
     let retention = configured(input)?;
@@ -95,20 +95,20 @@ pub fn find(input: &Evidence<'_>) -> Option<LongRetention> {
         Retention::Period(time) => format!("auto-compaction keeps {}", age(time)),
         Retention::Revisions(count) => format!("auto-compaction keeps {} revisions", thousands(count)),
     };
-    let remedy = input.view.change_setting(&suggest(input, retention, kept, share)?);
+    let remedy = input.evidence.change_setting(&suggest(input, retention, kept, share)?);
     Some(LongRetention { cause, remedy })
 }
 
 /// Returns the share in use from which the db counts as full.
-pub fn full_share(input: &Evidence<'_>) -> f64 {
-    if input.view.has_no_space() { MOSTLY_IN_USE } else { FULL_IN_USE }
+pub fn full_share(input: &RuleInput<'_>) -> f64 {
+    if input.evidence.has_no_space() { MOSTLY_IN_USE } else { FULL_IN_USE }
 }
 
-pub fn compaction(input: &Evidence<'_>) -> Action {
+pub fn compaction(input: &RuleInput<'_>) -> Action {
     let count = match input.kept_revisions() {
         Some((kept, _)) => Some(kept),
         // Without metrics, the cluster counts as never compacted.
-        None => input.view.revision.and_then(|current| u64::try_from(current.0).ok()),
+        None => input.evidence.revision.and_then(|current| u64::try_from(current.0).ok()),
     };
     Action::Compact(revisions_to_keep(count.unwrap_or(u64::MAX)))
 }

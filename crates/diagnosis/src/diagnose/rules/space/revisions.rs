@@ -18,7 +18,7 @@ use super::{live_keys, retention};
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::NextStep;
 use crate::advice::setting::AdvisedSetting;
-use crate::diagnose::evidence::Evidence;
+use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::{Pane, RuleId, SizeThreshold};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
@@ -54,12 +54,12 @@ const MAX_COMPACTION_AGE: Duration = Duration::from_mins(75);
 /// After a start, etcd waits for the whole retention time before its first compaction. A day is common.
 const MAX_FIRST_COMPACTION_AGE: Duration = Duration::from_hours(25);
 
-fn old_revisions(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn old_revisions(input: &RuleInput<'_>, found: &mut FindingCollector) {
     compaction_off(input, found);
     pile_up(input, found);
 }
 
-fn pile_up(input: &Evidence<'_>, found: &mut FindingCollector) {
+fn pile_up(input: &RuleInput<'_>, found: &mut FindingCollector) {
     let Some((kept, compact_revision)) = input.kept_revisions() else { return };
     let are_many = kept > MAX_KEPT;
     let is_full = is_full_of_old_revisions(input);
@@ -70,7 +70,7 @@ fn pile_up(input: &Evidence<'_>, found: &mut FindingCollector) {
     if is_as_configured(input, kept, uncompacted_for) {
         return;
     }
-    if input.view.has_no_space() && live_keys::count_if_most(input).is_some() {
+    if input.evidence.has_no_space() && live_keys::count_if_most(input).is_some() {
         return;
     }
     let max_age = max_compaction_age(input, compact_revision);
@@ -98,12 +98,12 @@ fn pile_up(input: &Evidence<'_>, found: &mut FindingCollector) {
     f.add_evidence(format!("note above 100,000, warning when nothing was compacted for {warns_after}"));
 }
 
-fn is_full_of_old_revisions(input: &Evidence<'_>) -> bool {
+fn is_full_of_old_revisions(input: &RuleInput<'_>) -> bool {
     retention::share_of_old_revisions(input).is_some_and(|share| share >= retention::full_share(input))
 }
 
 /// Returns whether the auto-compaction is meant to keep these revisions.
-fn is_as_configured(input: &Evidence<'_>, kept: u64, uncompacted_for: Duration) -> bool {
+fn is_as_configured(input: &RuleInput<'_>, kept: u64, uncompacted_for: Duration) -> bool {
     match retention::configured(input) {
         None => false,
         Some(Retention::Period(time)) => uncompacted_for < time.saturating_add(MAX_COMPACTION_AGE),
@@ -115,11 +115,11 @@ fn is_as_configured(input: &Evidence<'_>, kept: u64, uncompacted_for: Duration) 
     }
 }
 
-fn advise_on_compactions(input: &Evidence<'_>) -> NextStep {
+fn advise_on_compactions(input: &RuleInput<'_>) -> NextStep {
     let set_period = advise_hourly_compaction(input);
     match retention::configured(input) {
         Some(Retention::Revisions(_)) => {
-            let set_count = input.view.change_setting(&AdvisedSetting::RetentionCount(10_000));
+            let set_count = input.evidence.change_setting(&AdvisedSetting::RetentionCount(10_000));
             harmless!("keep fewer revisions: the retention is a count, and not a time")
                 .then(set_count.measured())
         }
@@ -135,12 +135,12 @@ fn advise_on_compactions(input: &Evidence<'_>) -> NextStep {
     }
 }
 
-fn advise_hourly_compaction(input: &Evidence<'_>) -> Change {
-    input.view.change_setting(&AdvisedSetting::RetentionPeriod("1h".into()))
+fn advise_hourly_compaction(input: &RuleInput<'_>) -> Change {
+    input.evidence.change_setting(&AdvisedSetting::RetentionPeriod("1h".into()))
 }
 
 /// How long a cluster with automatic compactions may be without one.
-fn max_compaction_age(input: &Evidence<'_>, compact_revision: Revision) -> Duration {
+fn max_compaction_age(input: &RuleInput<'_>, compact_revision: Revision) -> Duration {
     let mut metrics = input.fresh_metrics();
     let has_restarted = compact_revision > Revision(0) && metrics.all(|x| x.compactions == Some(0));
     if has_restarted { MAX_FIRST_COMPACTION_AGE } else { MAX_COMPACTION_AGE }
@@ -150,9 +150,9 @@ fn max_compaction_age(input: &Evidence<'_>, compact_revision: Revision) -> Durat
 ///
 /// Each member has up to three sources for this time. The longest counts, because a restarted member knows
 /// only its own uptime.
-fn time_without_compaction(input: &Evidence<'_>, compact_revision: Revision) -> Option<Duration> {
+fn time_without_compaction(input: &RuleInput<'_>, compact_revision: Revision) -> Option<Duration> {
     let mut longest = Duration::ZERO;
-    for m in &input.view.members {
+    for m in &input.evidence.members {
         let Some(metrics) = input.fresh(m) else { continue };
         let Some(scraped_at) = m.metrics_at else { continue };
 
@@ -187,9 +187,9 @@ fn time_without_compaction(input: &Evidence<'_>, compact_revision: Revision) -> 
     Some(longest)
 }
 
-fn compaction_off(input: &Evidence<'_>, found: &mut FindingCollector) {
-    for m in &input.view.members {
-        if let Some(host) = input.view.known_host(m)
+fn compaction_off(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    for m in &input.evidence.members {
+        if let Some(host) = input.evidence.known_host(m)
             && host.api_server_interval.as_ref().is_ok_and(is_zero)
             && host.flags.as_ref().is_ok_and(|flags| !flags.has_auto_compaction(minor_of(m)))
         {
@@ -200,5 +200,5 @@ fn compaction_off(input: &Evidence<'_>, found: &mut FindingCollector) {
             found.add(Severity::Note, m.id, line, next).key.subject = Some("settings".into());
         }
     }
-    found.join_common(input.view);
+    found.join_common(input.evidence);
 }

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
 use super::{Cluster, DAY, m2, method, observed, problems, reading, values};
-use crate::diagnose::evidence::{Evidence, Sources};
+use crate::diagnose::evidence::{RuleInput, Sources};
 use crate::diagnose::finding::life::LifeStage;
 use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::host_rows::{Topic, host_rows};
@@ -39,15 +39,15 @@ pub(super) fn slow_lists(at: Timestamp) -> SlowRequests {
 }
 
 /// Gives m2 a log with a list of `mib` at each of these seconds before now.
-fn log_lists(view: &mut ClusterEvidence, ages: &[i64], mib: u64, kind: RequestKind) {
-    let mut log = MemberLog { read_at: view.at, ..MemberLog::default() };
+fn log_lists(evidence: &mut ClusterEvidence, ages: &[i64], mib: u64, kind: RequestKind) {
+    let mut log = MemberLog { read_at: evidence.at, ..MemberLog::default() };
     let lists = ages.iter().map(|age| {
-        let at = view.at - jiff::SignedDuration::from_secs(*age);
+        let at = evidence.at - jiff::SignedDuration::from_secs(*age);
         let largest_response = Some(Bytes(mib << 20));
         SlowRequests { kind, apply_lines: 1, largest_response, ..slow_lists(at) }
     });
     log.report.slow_requests = lists.collect();
-    view.of_mut(1).log = Some(Arc::new(Ok(log)));
+    evidence.of_mut(1).log = Some(Arc::new(Ok(log)));
 }
 
 fn load_of_m2((view, history): &Cluster) -> MemberLoad {
@@ -76,8 +76,8 @@ fn large_read_is_a_note_only_while_it_is_repeated() {
 fn load_stays_in_the_line_of_a_finding_that_does_not_last_now() {
     let cluster = observed(DAY, 5, |_, view| log_lists(view, &[13, 8, 3], 19, RequestKind::List));
     let (view, history) = &cluster;
-    let input = Evidence {
-        view,
+    let input = RuleInput {
+        evidence: view,
         history,
         timeline: &crate::diagnose::Timeline::default(),
         sources: &Sources::default(),

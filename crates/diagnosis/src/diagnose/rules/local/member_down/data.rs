@@ -38,10 +38,10 @@ pub(super) struct LocalRepair {
 
 impl LocalRepair {
     /// Returns `None` if this host has no evidence for a repair, as for files that the user has named.
-    pub(super) fn choose(view: &ClusterEvidence) -> Option<Self> {
-        let evidence = repair_evidence(view)?;
-        let choice = choose_repair(&evidence);
-        Some(Self { evidence, choice })
+    pub(super) fn choose(evidence: &ClusterEvidence) -> Option<Self> {
+        let facts = repair_evidence(evidence)?;
+        let choice = choose_repair(&facts);
+        Some(Self { evidence: facts, choice })
     }
 
     pub(super) fn advice(&self) -> NextStep {
@@ -73,14 +73,14 @@ impl LocalRepair {
     }
 }
 
-pub(super) fn interrupted_restore(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
+pub(super) fn interrupted_restore(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
     let restore = etcd.restores.interrupted.as_ref()?;
     let Some(arguments) = &restore.arguments else {
         // Other data has replaced the restored data.
         return obsolete_restore(restore);
     };
     let text = "is not fully restored: its restore was interrupted";
-    let Some(objection) = find_objection(view, etcd, restore) else {
+    let Some(objection) = find_objection(evidence, etcd, restore) else {
         let resume = Change::new("resume the restore").by_offline(arguments.to_string());
         return Some(LocalCause::new(text, resume.measured()));
     };
@@ -103,11 +103,11 @@ fn obsolete_restore(restore: &InterruptedRestore) -> Option<LocalCause> {
 
 /// Returns the first reason that would block the restore if the user resumed it now.
 fn find_objection(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     etcd: &LocalEtcd,
     restore: &InterruptedRestore,
 ) -> Option<Objection> {
-    let evidence = repair_evidence(view)?;
+    let facts = repair_evidence(evidence)?;
     let members: Vec<_> = restore.other_members.iter().map(|name| (name.clone(), Vec::new())).collect();
     let request = ClusterRequest {
         is_recovery: restore.is_recovery,
@@ -116,15 +116,15 @@ fn find_objection(
         members: &members,
         former_names: &[],
     };
-    check_new_cluster(&evidence, &request).into_iter().find(|objection| objection.kind.is_blocking())
+    check_new_cluster(&facts, &request).into_iter().find(|objection| objection.kind.is_blocking())
 }
 
-pub(super) fn wrong_data(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
+pub(super) fn wrong_data(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
     // A member of this cluster runs in a new cluster. The rules about lost data report that.
-    if split::is_left_behind(view) {
+    if split::is_left_behind(evidence) {
         return None;
     }
-    let repair = LocalRepair::choose(view)?;
+    let repair = LocalRepair::choose(evidence)?;
     // The finding for the exit error has the same step, and quotes the log.
     if let Some(error) = known_exit_error(etcd)
         && error.row().remedy.needs_new_data()
@@ -141,21 +141,21 @@ fn known_exit_error(etcd: &LocalEtcd) -> Option<Cause> {
 }
 
 /// Returns the steps for a member whose data is damaged or lost.
-pub(super) fn advise_on_lost_data(view: &ClusterEvidence, etcd: &LocalEtcd) -> NextStep {
+pub(super) fn advise_on_lost_data(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> NextStep {
     let error = etcd.log.as_ref().and_then(|log| log.exit_error.as_ref());
     let look = error.map_or_default(|error| error.look(&etcd.installation));
-    match (LocalRepair::choose(view), known_exit_error(etcd)) {
+    match (LocalRepair::choose(evidence), known_exit_error(etcd)) {
         // The files do not show which member has the wrong data.
         (Some(repair), Some(Cause::DataDiffers)) => look.then(repair.advice()),
         (Some(repair), _) => repair.advice(),
         (None, Some(Cause::MemberListDiffers)) => member_list_advice(&etcd.installation),
-        (None, _) => look.then(advise_without_comparison(view, etcd)),
+        (None, _) => look.then(advise_without_comparison(evidence, etcd)),
     }
 }
 
 /// etcdtop could not compare the data with other copies. So each step that can lose data has a condition.
 #[expect(clippy::disallowed_methods, reason = "the data stays, and diagnose::repair gives the next step")]
-fn advise_without_comparison(view: &ClusterEvidence, etcd: &LocalEtcd) -> NextStep {
+fn advise_without_comparison(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> NextStep {
     let installation = &etcd.installation;
     let help = match installation.manual(Procedure::Replace) {
         Some(manual) => Means::Link(manual.url),
@@ -170,17 +170,17 @@ fn advise_without_comparison(view: &ClusterEvidence, etcd: &LocalEtcd) -> NextSt
     }
 
     let stop = installation.stop_advice();
-    let is_cluster_intact = view.outage().is_none() && view.alarming_change().is_none();
+    let is_cluster_intact = evidence.outage().is_none() && evidence.alarming_change().is_none();
     if is_cluster_intact
-        && let Some(m) = view.row_of(etcd)
+        && let Some(m) = evidence.row_of(etcd)
         && m.listed
     {
-        return advise_on_uncompared_member(view, m).after(stop.measured());
+        return advise_on_uncompared_member(evidence, m).after(stop.measured());
     }
 
     // The data is inside a container, where etcdtop cannot read it.
     if let Some(move_to_volume) = installation.volume_advice() {
-        if let Some(next) = ask_other_hosts(view, etcd) {
+        if let Some(next) = ask_other_hosts(evidence, etcd) {
             return next;
         }
         return Change::new("do the next steps for each member: etcdtop can compare only data in volumes")

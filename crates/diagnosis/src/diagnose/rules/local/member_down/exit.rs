@@ -43,25 +43,28 @@ use crate::model::{ClusterEvidence, UntrustedText};
 /// The kubelet waits up to five minutes before it starts a container again.
 const MAX_RESTART_DELAY: Duration = Duration::from_secs(360);
 
-pub(super) fn failed_start(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
+pub(super) fn failed_start(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
     let error = etcd.log.as_ref().and_then(|log| log.exit_error.as_ref());
     let is_gone = matches!(etcd.retest, Retest::Gone(_));
     let is_error_of_host =
         !is_gone && error.and_then(|error| error.known).is_some_and(Cause::rules_out_damage);
     if !is_error_of_host && let Some(damage) = etcd.storage.report.as_ref().and_then(DataReport::damage) {
-        return Some(LocalCause::new(format!("does not start: {damage}"), advise_on_lost_data(view, etcd)));
+        return Some(LocalCause::new(
+            format!("does not start: {damage}"),
+            advise_on_lost_data(evidence, etcd),
+        ));
     }
     if let Retest::Gone(fact) = &etcd.retest {
-        return explain_past_error(view, etcd, fact);
+        return explain_past_error(evidence, etcd, fact);
     }
     let error = error?;
     if let Some((text, repair)) = measured_cause(etcd, error) {
-        let cause = LocalCause::new(format!("does not start: {text}"), then_start(view, etcd, repair));
+        let cause = LocalCause::new(format!("does not start: {text}"), then_start(evidence, etcd, repair));
         return Some(cause.with_quote(error));
     }
-    let cause = explain_untested_error(view, etcd, error);
-    if has_lost_data_since_error(view, etcd, error, &cause.next) {
-        return obstacle_to_start(view, etcd).or(Some(cause));
+    let cause = explain_untested_error(evidence, etcd, error);
+    if has_lost_data_since_error(evidence, etcd, error, &cause.next) {
+        return obstacle_to_start(evidence, etcd).or(Some(cause));
     }
     Some(cause)
 }
@@ -82,7 +85,7 @@ fn measured_cause(etcd: &LocalEtcd, error: &LogError) -> Option<(String, NextSte
 
 /// An empty data directory comes before an error that is old, or whose repair is a start.
 fn has_lost_data_since_error(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     etcd: &LocalEtcd,
     error: &LogError,
     repair: &NextStep,
@@ -92,23 +95,27 @@ fn has_lost_data_since_error(
     if is_about_lost_data || etcd.has_process() {
         return false;
     }
-    let Some(LocalRepair { evidence, .. }) = LocalRepair::choose(view) else { return false };
-    let is_old = error_age(view, etcd) > Some(MAX_RESTART_DELAY) && evidence.remembered_revision.is_some();
-    evidence.own.data == OwnData::Missing && (is_old || has_unsafe_start(view, etcd, repair))
+    let Some(LocalRepair { evidence: facts, .. }) = LocalRepair::choose(evidence) else { return false };
+    let is_old = error_age(evidence, etcd) > Some(MAX_RESTART_DELAY) && facts.remembered_revision.is_some();
+    facts.own.data == OwnData::Missing && (is_old || has_unsafe_start(evidence, etcd, repair))
 }
 
 /// Explains an error whose condition is gone. `fact` is what the host shows now.
-fn explain_past_error(view: &ClusterEvidence, etcd: &LocalEtcd, fact: &UntrustedText) -> Option<LocalCause> {
+fn explain_past_error(
+    evidence: &ClusterEvidence,
+    etcd: &LocalEtcd,
+    fact: &UntrustedText,
+) -> Option<LocalCause> {
     let error = etcd.log.as_ref().and_then(LogReport::final_error)?;
     if !etcd.has_process()
-        && let Some(cause) = wrong_setting(view, etcd).or_else(|| obstacle_to_start(view, etcd))
+        && let Some(cause) = wrong_setting(evidence, etcd).or_else(|| obstacle_to_start(evidence, etcd))
     {
         return Some(cause);
     }
-    let time = error_age(view, etcd).map_or_else(|| "earlier".into(), ago);
+    let time = error_age(evidence, etcd).map_or_else(|| "earlier".into(), ago);
     let started_unit = etcd.supervisor().filter(|unit| unit.is_started());
     // The next start comes by itself. If it fails too, the test has missed the cause.
-    if etcd.has_process() || started_unit.is_some() && error_age(view, etcd) < Some(MAX_RESTART_DELAY) {
+    if etcd.has_process() || started_unit.is_some() && error_age(evidence, etcd) < Some(MAX_RESTART_DELAY) {
         let mut next = harmless!("wait for its next start, and diagnose again").by_etcdtop("diagnose");
         if let Some(repair) = advise_on_untested_error(etcd, error) {
             next = next.then(Change::from(repair).continue_only_if("the error returns"));
@@ -120,29 +127,29 @@ fn explain_past_error(view: &ClusterEvidence, etcd: &LocalEtcd, fact: &Untrusted
     // The unit is started but has not restarted etcd. So the next step is to check the unit.
     let next = match started_unit {
         Some(unit) => unit.advice().after(remove_force_flag(etcd)),
-        None => then_start(view, etcd, NextStep::default()),
+        None => then_start(evidence, etcd, NextStep::default()),
     };
     Some(LocalCause::new(text, next).with_quote(error))
 }
 
-fn explain_untested_error(view: &ClusterEvidence, etcd: &LocalEtcd, error: &LogError) -> LocalCause {
+fn explain_untested_error(evidence: &ClusterEvidence, etcd: &LocalEtcd, error: &LogError) -> LocalCause {
     // Without a change of the data or of the settings, these errors return at each start.
     let is_lasting =
         error.known.is_some_and(|known| known.row().is_certain || known.row().remedy.needs_new_data());
     // The proxy is in its settings now.
-    let is_lasting = is_lasting || describe_proxy(view, etcd, error).is_some();
-    let symptom = match error_age(view, etcd) {
+    let is_lasting = is_lasting || describe_proxy(evidence, etcd, error).is_some();
+    let symptom = match error_age(evidence, etcd) {
         Some(age) if !is_lasting && error.known.is_some() => format!("exited {} with this error", ago(age)),
         Some(age) if !is_lasting => format!("exited {}", ago(age)),
         _ => "does not start".into(),
     };
-    let mut cause = explain_error(view, etcd, &symptom, error);
+    let mut cause = explain_error(evidence, etcd, &symptom, error);
     let is_repair_on_host = match error.known {
         Some(known) => matches!(known.row().remedy, Remedy::OnHost(_) | Remedy::Flags { .. }),
-        None => view.row_of(etcd).is_some(),
+        None => evidence.row_of(etcd).is_some(),
     };
     if is_repair_on_host && cause.known.is_none() {
-        cause.next = then_start(view, etcd, cause.next);
+        cause.next = then_start(evidence, etcd, cause.next);
     }
     // The program that has the port or the lock now may be the new etcd.
     if etcd.has_process()
@@ -155,7 +162,7 @@ fn explain_untested_error(view: &ClusterEvidence, etcd: &LocalEtcd, error: &LogE
     cause.into_one_exit()
 }
 
-pub(super) fn oom_kill(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
+pub(super) fn oom_kill(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
     let killed_at = etcd.obstacles.oom_kills?.last_at;
     let log = etcd.log.as_ref()?;
     if log.is_stopped {
@@ -166,7 +173,7 @@ pub(super) fn oom_kill(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<Local
     if time_between(killed_at, log.last_line_at?) >= MAX_RESTART_DELAY {
         return None;
     }
-    let mut text = format!("was OOM-killed {} ago", age(time_between(killed_at, view.at)));
+    let mut text = format!("was OOM-killed {} ago", age(time_between(killed_at, evidence.at)));
     let next = if etcd.has_process() {
         // A process that has served after the kill hangs for another reason.
         if log.times_of(LogEvent::Ready).any(|at| at > killed_at) {
@@ -175,7 +182,7 @@ pub(super) fn oom_kill(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<Local
         text += ", and has not served since";
         more_memory_advice().then(restart().only_if("if you have raised its limit"))
     } else {
-        then_start(view, etcd, more_memory_advice())
+        then_start(evidence, etcd, more_memory_advice())
     };
     Some(LocalCause::new(text, next).with_known(Cause::OutOfMemory).into_one_exit())
 }

@@ -29,21 +29,21 @@ use crate::model::host::peer_probe::PortState;
 use crate::model::log::{Cause, LogEvent};
 use crate::model::{ClusterEvidence, MemberState};
 
-pub(super) fn wrong_setting(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
+pub(super) fn wrong_setting(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
     if listens_at_former_url(etcd) {
-        if view.row_of(etcd)?.state.is_responding() {
+        if evidence.row_of(etcd)?.state.is_responding() {
             return None;
         }
         return Some(pending_restart(etcd));
     }
-    if let Some((text, next)) = identity::describe_new_address(view, etcd) {
+    if let Some((text, next)) = identity::describe_new_address(evidence, etcd) {
         let settings = ["initial-advertise-peer-urls", "listen-peer-urls"];
         let is_stopped =
-            !etcd.has_process() && view.row_of(etcd).is_some_and(|m| m.state == MemberState::Refused);
-        let next = if is_stopped { then_start(view, etcd, next) } else { next };
+            !etcd.has_process() && evidence.row_of(etcd).is_some_and(|m| m.state == MemberState::Refused);
+        let next = if is_stopped { then_start(evidence, etcd, next) } else { next };
         return Some(LocalCause::new(text, next).with_settings(&settings));
     }
-    let (setting, text, next) = tls::describe_peer_problem(view, etcd)?;
+    let (setting, text, next) = tls::describe_peer_problem(evidence, etcd)?;
     Some(LocalCause::new(text, next).with_settings(&[setting]))
 }
 
@@ -64,37 +64,37 @@ fn pending_restart(etcd: &LocalEtcd) -> LocalCause {
         .with_settings(&["listen-client-urls"])
 }
 
-pub(super) fn failed_join(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
-    if view.row_of(etcd).is_some_and(|m| has_certificate_cause(view, m)) {
+pub(super) fn failed_join(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
+    if evidence.row_of(etcd).is_some_and(|m| has_certificate_cause(evidence, m)) {
         return None;
     }
-    if let Some(cause) = invalid_peer_certificate(view, etcd) {
+    if let Some(cause) = invalid_peer_certificate(evidence, etcd) {
         return Some(cause);
     }
-    if let Some(cause) = logged_join_error(view, etcd) {
+    if let Some(cause) = logged_join_error(evidence, etcd) {
         return Some(cause);
     }
-    closed_peer_port(view, etcd)
+    closed_peer_port(evidence, etcd)
 }
 
 /// etcd reads the file for each connection, so a new certificate needs no restart.
-fn invalid_peer_certificate(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
+fn invalid_peer_certificate(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
     // A single member does not use its peer certificate.
-    if view.member_count() == 1 {
+    if evidence.member_count() == 1 {
         return None;
     }
     let file = etcd.certificates.iter().find(|file| file.role == CertificateRole::Peer)?;
-    let installation = view.installation();
+    let installation = evidence.installation();
     let subject = format!("cannot join: its peer certificate {}", file.path);
     if let Some(host) = &file.missing_host {
         let text = format!("{subject} lacks its address {host}");
         return Some(LocalCause::new(text, installation.peer_certificate_advice(file, host).measured()));
     }
-    if file.not_after <= view.at {
+    if file.not_after <= evidence.at {
         let text = format!("{subject} expired on {}", file.not_after.strftime("%F"));
         return Some(LocalCause::new(text, installation.file_renewal_advice(file).measured()));
     }
-    if file.not_before > view.at {
+    if file.not_before > evidence.at {
         let text = format!("{subject} is not valid before {}", file.not_before);
         let next = harmless!("check the clock of this host")
             .by_shell("date -u")
@@ -108,10 +108,10 @@ fn invalid_peer_certificate(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<
     None
 }
 
-fn logged_join_error(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
+fn logged_join_error(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
     let log = etcd.log.as_ref()?;
     let error = log.join_error.as_ref()?;
-    let row = view.row_of(etcd);
+    let row = evidence.row_of(etcd);
     // If the credentials of etcdtop are wrong, the member may be healthy, and the error may be about one
     // dead peer.
     if row.is_some_and(|m| matches!(m.state, MemberState::Auth | MemberState::Tls)) {
@@ -119,18 +119,18 @@ fn logged_join_error(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCa
     }
     // The finding of the probes says which names fail.
     let is_about_name = matches!(error.known, Some(Cause::PeerNameUnknown | Cause::PeerCertificateAddress));
-    if is_about_name && has_unknown_name(view) {
+    if is_about_name && has_unknown_name(evidence) {
         return None;
     }
     // A log that the user has named has no row. A part of it can be of a member that has joined long ago.
     let shows_start = log.times_of(LogEvent::Started).next().is_some();
     let is_waiting = row.is_some() || log.has_leader == Some(false) || shows_start;
     let symptom = if is_waiting { "cannot join" } else { "logs a problem" };
-    Some(explain_error(view, etcd, symptom, error))
+    Some(explain_error(evidence, etcd, symptom, error))
 }
 
-fn closed_peer_port(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
-    let url = unserved_peer_url(view, etcd)?;
+fn closed_peer_port(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
+    let url = unserved_peer_url(evidence, etcd)?;
     let change = etcd
         .installation
         .by_owner("put that address into --listen-peer-urls", "give the host that address again");
@@ -140,7 +140,7 @@ fn closed_peer_port(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCau
     Some(LocalCause::new(text, next).with_settings(&["listen-peer-urls"]))
 }
 
-fn unserved_peer_url(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<String> {
+fn unserved_peer_url(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<String> {
     if let Some(url) = &etcd.peering.old_url {
         return Some(url.to_string());
     }
@@ -148,6 +148,7 @@ fn unserved_peer_url(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<String>
         return None;
     }
     // A host behind NAT may not reach its own public address, so only a refusal counts.
-    let probe = view.peer_probes.iter().find(|probe| probe.is_own && probe.state == PortState::Refused)?;
+    let probe =
+        evidence.peer_probes.iter().find(|probe| probe.is_own && probe.state == PortState::Refused)?;
     Some(probe.url.to_string())
 }

@@ -16,14 +16,14 @@ use crate::model::units::time_between;
 use crate::model::{ClusterEvidence, Part, Revision, sentence};
 
 /// Returns the time since the last exit with an error. The end of a log that the user has named is not now.
-pub(super) fn error_age(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<Duration> {
-    view.row_of(etcd)?;
-    Some(time_between(etcd.log.as_ref()?.failed_at()?, view.at))
+pub(super) fn error_age(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<Duration> {
+    evidence.row_of(etcd)?;
+    Some(time_between(etcd.log.as_ref()?.failed_at()?, evidence.at))
 }
 
 /// Explains a logged error. `symptom` starts the text, for example "does not start".
 pub(super) fn explain_error(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     etcd: &LocalEtcd,
     symptom: &str,
     error: &LogError,
@@ -35,26 +35,26 @@ pub(super) fn explain_error(
         let quote = Part::Quote(error.quote.clone());
         return LocalCause::new(sentence!("{symptom}. Its log says: {quote}"), next);
     };
-    if let Some((text, next)) = describe_proxy(view, etcd, error) {
+    if let Some((text, next)) = describe_proxy(evidence, etcd, error) {
         let text = format!("{symptom}: it {text}");
         return LocalCause::new(text, next.then(diagnose_again()))
             .with_quote(error)
             .with_known(Cause::PeerProxy);
     }
     let text = describe_known_error(etcd, known);
-    LocalCause::new(format!("{symptom}: {text}"), advise_on_known_error(view, etcd, error, known))
+    LocalCause::new(format!("{symptom}: {text}"), advise_on_known_error(evidence, etcd, error, known))
         .with_quote(error)
 }
 
 pub(super) fn describe_proxy(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     etcd: &LocalEtcd,
     error: &LogError,
 ) -> Option<(String, NextStep)> {
     if !matches!(error.known, Some(Cause::NoPeerToJoin | Cause::PeerProxy)) {
         return None;
     }
-    proxy::describe_proxy(view, etcd)
+    proxy::describe_proxy(evidence, etcd)
 }
 
 fn describe_known_error(etcd: &LocalEtcd, known: Cause) -> &'static str {
@@ -71,7 +71,7 @@ fn describe_known_error(etcd: &LocalEtcd, known: Cause) -> &'static str {
 }
 
 fn advise_on_known_error(
-    view: &ClusterEvidence,
+    evidence: &ClusterEvidence,
     etcd: &LocalEtcd,
     error: &LogError,
     known: Cause,
@@ -80,7 +80,7 @@ fn advise_on_known_error(
         return advice;
     }
     // The other errors are about the data or the membership, and have no fixed advice.
-    if known == Cause::Removed && view.members.is_empty() {
+    if known == Cause::Removed && evidence.members.is_empty() {
         let help = Means::Offline("member add --help".into());
         let add = etcd
             .installation
@@ -89,7 +89,7 @@ fn advise_on_known_error(
         return add.after(harmless!("keep etcd stopped"));
     }
     if known.row().remedy.needs_new_data() {
-        return advise_on_lost_data(view, etcd);
+        return advise_on_lost_data(evidence, etcd);
     }
     // The members belong to different clusters.
     if let Some(restore) = &etcd.restores.last
@@ -100,7 +100,7 @@ fn advise_on_known_error(
         return restore.only_if("if the other members still have the data from before the restore");
     }
     if !etcd.installation.row().can_inspect_host {
-        return advise_on_unknown_cluster(view, None);
+        return advise_on_unknown_cluster(evidence, None);
     }
     harmless!("find the member with the wrong data").by_shell("etcdtop diagnose").on("the other hosts")
 }

@@ -32,23 +32,24 @@ use crate::model::log::LogReport;
 use crate::model::units::ago;
 use crate::model::{ClusterEvidence, Part, Sentence, sentence};
 
-pub(super) fn explain_missing_process(view: &ClusterEvidence, etcd: &LocalEtcd) -> LocalCause {
-    if let Some(cause) = finished_reset(view, etcd) {
+pub(super) fn explain_missing_process(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> LocalCause {
+    if let Some(cause) = finished_reset(evidence, etcd) {
         return cause;
     }
     let has_unit_errors = etcd.supervisor().is_some_and(|unit| !unit.errors.is_empty());
-    let obstacle = if has_unit_errors { missing_files(view, etcd) } else { obstacle_to_start(view, etcd) };
+    let obstacle =
+        if has_unit_errors { missing_files(evidence, etcd) } else { obstacle_to_start(evidence, etcd) };
     if let Some(cause) = obstacle {
         return cause;
     }
-    let mut cause = explain_stop(view, etcd);
+    let mut cause = explain_stop(evidence, etcd);
     cause.next = cause.next.after(remove_force_flag(etcd));
     cause.into_one_exit()
 }
 
 /// The reset runs outside of the unit, so the errors of an inactive unit are about the former data.
-fn finished_reset(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
-    let repair = LocalRepair::choose(view)?;
+fn finished_reset(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
+    let repair = LocalRepair::choose(evidence)?;
     if repair.evidence.own.origin != DataOrigin::Reset || repair.choice.repair != Repair::Start {
         return None;
     }
@@ -59,21 +60,22 @@ fn finished_reset(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause
 }
 
 /// Cases 1 to 3.
-pub(super) fn obstacle_to_start(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
-    if let Some(cause) = missing_files(view, etcd) {
+pub(super) fn obstacle_to_start(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
+    if let Some(cause) = missing_files(evidence, etcd) {
         return Some(cause);
     }
-    let repair = LocalRepair::choose(view).filter(|repair| needs_choice_before_start(&repair.evidence))?;
+    let repair =
+        LocalRepair::choose(evidence).filter(|repair| needs_choice_before_start(&repair.evidence))?;
     Some(LocalCause::new("does not run, and a snapshot may have data that its db lacks", repair.advice()))
 }
 
 /// Cases 1 and 2.
-fn missing_files(view: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
-    if let Some(repair) = LocalRepair::choose(view).filter(LocalRepair::needs_data) {
+fn missing_files(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<LocalCause> {
+    if let Some(repair) = LocalRepair::choose(evidence).filter(LocalRepair::needs_data) {
         return Some(LocalCause::new(describe_missing_data(etcd, &repair), repair.advice()));
     }
     let file = etcd.obstacles.denied_file.as_ref()?;
-    Some(LocalCause::new(format!("cannot start: {file}"), then_start(view, etcd, file.advice())))
+    Some(LocalCause::new(format!("cannot start: {file}"), then_start(evidence, etcd, file.advice())))
 }
 
 fn describe_missing_data(etcd: &LocalEtcd, repair: &LocalRepair) -> Sentence {
@@ -90,7 +92,7 @@ fn describe_missing_data(etcd: &LocalEtcd, repair: &LocalRepair) -> Sentence {
 }
 
 /// Cases 4 to 10: nothing in the files of the member speaks against a start.
-fn explain_stop(view: &ClusterEvidence, etcd: &LocalEtcd) -> LocalCause {
+fn explain_stop(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> LocalCause {
     if etcd.installation.is_manifest_moved {
         return LocalCause::new("was stopped", etcd.installation.start_advice());
     }
@@ -107,14 +109,14 @@ fn explain_stop(view: &ClusterEvidence, etcd: &LocalEtcd) -> LocalCause {
         None => etcd.installation.start_advice(),
     };
     let Some(log) = &etcd.log else {
-        let give_log = view.give_log_advice(&etcd.installation).only_if("if it exits");
+        let give_log = evidence.give_log_advice(&etcd.installation).only_if("if it exits");
         return LocalCause::new("does not run, and etcdtop has found no log", start.then(give_log));
     };
     if log.is_stopped {
-        return LocalCause::new(describe_stop(view, etcd, log), start);
+        return LocalCause::new(describe_stop(evidence, etcd, log), start);
     }
     // etcd logs a signal only after it has become ready.
-    if log.has_leader != Some(true) && missing_voters::find(view).is_some() {
+    if log.has_leader != Some(true) && missing_voters::find(evidence).is_some() {
         return LocalCause::new(
             "does not run, and its log ends without a leader and without an error",
             start,
@@ -135,9 +137,9 @@ fn responsible_unit(etcd: &LocalEtcd) -> Option<&SupervisorReport> {
 }
 
 /// A member also counts as stopped if its files have changed since its last error.
-fn describe_stop(view: &ClusterEvidence, etcd: &LocalEtcd, log: &LogReport) -> Sentence {
+fn describe_stop(evidence: &ClusterEvidence, etcd: &LocalEtcd, log: &LogReport) -> Sentence {
     let Some(error) = log.final_error() else { return "was stopped".into() };
-    let time = error_age(view, etcd).map_or_else(|| "earlier".into(), ago);
+    let time = error_age(evidence, etcd).map_or_else(|| "earlier".into(), ago);
     let quote = Part::Quote(error.quote.clone());
     sentence!("does not run. It exited {time} with an error that may no longer apply: {quote}")
 }

@@ -30,14 +30,14 @@ enum StartSafety {
     Unsafe,
 }
 
-fn start_safety(view: &ClusterEvidence, etcd: &LocalEtcd) -> StartSafety {
+fn start_safety(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> StartSafety {
     if etcd.storage.report.as_ref().is_some_and(|report| report.damage().is_some()) {
         return StartSafety::Unsafe;
     }
-    if view.row_of(etcd).is_none() {
+    if evidence.row_of(etcd).is_none() {
         return StartSafety::Unknown;
     }
-    let Some(repair) = LocalRepair::choose(view) else { return StartSafety::Safe };
+    let Some(repair) = LocalRepair::choose(evidence) else { return StartSafety::Safe };
     if needs_choice_before_start(&repair.evidence) {
         return StartSafety::Unsafe;
     }
@@ -53,33 +53,33 @@ fn start_safety(view: &ClusterEvidence, etcd: &LocalEtcd) -> StartSafety {
 }
 
 /// Returns whether the data or the settings of the member speak against a plain start.
-pub(super) fn needs_care(view: &ClusterEvidence, etcd: &LocalEtcd) -> bool {
+pub(super) fn needs_care(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> bool {
     etcd.has_force_new_cluster
-        || matches!(start_safety(view, etcd), StartSafety::OnlyAsNewCluster | StartSafety::Unsafe)
+        || matches!(start_safety(evidence, etcd), StartSafety::OnlyAsNewCluster | StartSafety::Unsafe)
 }
 
-pub(super) fn has_unsafe_start(view: &ClusterEvidence, etcd: &LocalEtcd, steps: &NextStep) -> bool {
-    steps.has_start() && start_safety(view, etcd) == StartSafety::Unsafe
+pub(super) fn has_unsafe_start(evidence: &ClusterEvidence, etcd: &LocalEtcd, steps: &NextStep) -> bool {
+    steps.has_start() && start_safety(evidence, etcd) == StartSafety::Unsafe
 }
 
 /// Returns `steps`, and then the start of the member, unless they have one.
-pub(super) fn then_start(view: &ClusterEvidence, etcd: &LocalEtcd, steps: NextStep) -> NextStep {
+pub(super) fn then_start(evidence: &ClusterEvidence, etcd: &LocalEtcd, steps: NextStep) -> NextStep {
     if !etcd.installation.row().can_inspect_host {
         return steps;
     }
-    let steps = add_start(view, etcd, steps);
-    match LocalRepair::choose(view) {
+    let steps = add_start(evidence, etcd, steps);
+    match LocalRepair::choose(evidence) {
         Some(repair) => search_before_empty_start(&repair.evidence, &repair.choice.repair, steps),
         None => steps,
     }
 }
 
-fn add_start(view: &ClusterEvidence, etcd: &LocalEtcd, steps: NextStep) -> NextStep {
+fn add_start(evidence: &ClusterEvidence, etcd: &LocalEtcd, steps: NextStep) -> NextStep {
     if steps.has_start() {
         return steps.after(remove_force_flag(etcd));
     }
     let start = etcd.installation.start_advice();
-    let last = match start_safety(view, etcd) {
+    let last = match start_safety(evidence, etcd) {
         StartSafety::Unsafe => {
             return steps.then(
                 harmless!("diagnose again before etcd starts: its data needs a repair too")
