@@ -95,7 +95,7 @@ lint: rust ## check formatting and lints, also of the fuzz targets
 	@$(CARGO) clippy --locked --test clusters --test hosts --test fuzz_targets -- -D warnings
 
 # The scripts of staging read their variables from a path that only its hosts have (SC1091, SC2154).
-lint-release: ## check licences, bans, workflows and shell scripts, and compile for macOS; needs micromamba and Go
+lint-release: ## check licences, bans, workflows and shell scripts, and compile for macOS; needs micromamba, Go and the target aarch64-apple-darwin
 	@tools=$$(tools/scripts/fetch-dist-tools) && export PATH=$$tools:$$PATH && \
 	cargo deny --locked check --hide-inclusion-graph licenses bans sources && actionlint && \
 	shellcheck .ci/run $$(grep -l '^#!.*sh$$' tools/scripts/*) packaging/*.sh assets/lab/shell.sh && \
@@ -165,8 +165,8 @@ screenshots: rust ## create the files in screenshots/ again, from real runs; for
 fuzz: ## fuzz all parsers, 10 minutes each; for a shorter run: MINUTES=1 TARGETS="config text"
 	@tools/scripts/fuzz $(or $(MINUTES),10) $(TARGETS)
 
-dist: rust ## build the static programs, archives and packages of a release in target/packages; needs micromamba and Go
-	@tools/scripts/build-dist
+dist: rust ## build the static programs, archives and packages of a release in target/packages, for each installed target; to require all: ALL=1; needs micromamba and Go
+	@tools/scripts/build-dist $(if $(ALL),--all)
 
 fetch: ## download etcd 3.4 to 3.7 and the other tools of make test-all into the cache; needs Debian
 	@tools/scripts/fetch-tools all

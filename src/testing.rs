@@ -77,11 +77,14 @@ pub(crate) fn contexts() -> Vec<ContextRow> {
         context("monitoring", &full),
         context("legacy", &old),
         ContextRow { context: "payments-eu2".into(), summary: Err(password.into()) },
-        ContextRow {
-            context: "just-begun".into(),
-            summary: Ok(Diagnosis::before_first_poll(ClusterEvidence::empty(test_time()).into()).summary()),
-        },
+        new_context("just-begun"),
     ]
+}
+
+/// The fleet row of a context that has not been polled yet.
+pub(crate) fn new_context(name: &str) -> ContextRow {
+    let diagnosis = Diagnosis::before_first_poll(ClusterEvidence::empty(test_time()).into());
+    ContextRow { context: name.into(), summary: Ok(diagnosis.summary()) }
 }
 
 /// The hold of a snapshot of the healthy cluster, which had 20 keys.

@@ -34,4 +34,5 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/setup
+      - run: rustup target add aarch64-apple-darwin
       - run: make lint-release

@@ -26,4 +26,6 @@ jobs:
       - run: chown root:root "$HOME" . .. ../..
       - uses: actions/checkout@v4
       - uses: ./.github/actions/setup
+      - run: rustup target add aarch64-unknown-linux-gnu
+        if: matrix.target == 'test-dist'
       - run: make ${{ matrix.target }}

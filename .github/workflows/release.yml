@@ -23,7 +23,8 @@ jobs:
       - uses: actions/checkout@v4
       - run: tools/scripts/release-notes "$GITHUB_REF_NAME" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" >"$RUNNER_TEMP/notes.md"
       - uses: ./.github/actions/setup
-      - run: make dist
+      - run: rustup target add aarch64-unknown-linux-gnu
+      - run: make dist ALL=1
       - run: sh target/packages/install.sh --prefix "$RUNNER_TEMP/installed"
       - uses: docker/setup-buildx-action@v3
       - name: Publish the image

@@ -136,16 +136,22 @@ impl Collector {
         }
     }
 
-    /// Reads the clients and all processes of this host only while a finding needs them.
-    pub async fn follow_needed_sources(&mut self) {
-        // A check delays no finding, so these are known when the finding is printed.
-        let diagnosis = self.diagnose(Purpose::Check);
-        if diagnosis.findings().iter().any(Finding::needs_clients) {
+    /// Reads the clients of the members on this host while a finding needs them.
+    /// The poll must be in the history, because these findings are about rates.
+    pub fn follow_needed_clients(&mut self) {
+        // A check delays no finding, so the clients are known when a finding is printed.
+        if self.has_local_member()
+            && self.diagnose(Purpose::Check).findings().iter().any(Finding::needs_clients)
+        {
             self.follow_clients();
         } else {
             self.client_task = None;
         }
-        if diagnosis.findings().iter().any(Finding::needs_usage) {
+    }
+
+    /// Reads all processes of this host only while a finding needs them.
+    pub async fn follow_needed_usage(&mut self) {
+        if self.diagnose(Purpose::Check).findings().iter().any(Finding::needs_usage) {
             self.follow_usage(HOST_TIMEOUT).await;
         } else {
             self.is_usage_wanted = false;

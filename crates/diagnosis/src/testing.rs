@@ -302,7 +302,7 @@ pub fn findings_after(
 ) -> Vec<Finding> {
     let mut diagnoser = Diagnoser::default();
     diagnoser.set_history(history.clone());
-    diagnoser.conclude(evidence, &sources).findings
+    diagnoser.check(evidence, &sources).findings
 }
 
 /// Returns 20 warnings at each of these seconds before [`test_time`].

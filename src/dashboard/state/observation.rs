@@ -141,7 +141,7 @@ impl Observation {
         }
     }
 
-    /// Adds an event of etcdtop itself to the timeline.
+    /// Adds an event of etcdtop itself.
     pub(super) fn add_event(&mut self, severity: Severity, kind: EventKind, line: impl Into<Sentence>) {
         let line = line.into();
         self.events.push_back(Event::new(self.data_time, severity, kind, None, line));

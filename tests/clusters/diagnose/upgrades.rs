@@ -194,7 +194,7 @@ fn table_of_settings_has_each_flag_of_the_programs_once() {
     for name in etcdtop::model::host::settings::table::names() {
         assert!(flags.remove(name), "{name} is listed twice, or no etcd has it");
     }
-    assert!(flags.is_empty(), "add to src/model/host/settings/table.rs: {flags:?}");
+    assert!(flags.is_empty(), "add to model/host/settings/table.rs: {flags:?}");
 }
 
 #[test]

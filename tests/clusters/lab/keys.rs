@@ -1,12 +1,15 @@
 //! Plays each lesson in a terminal of 80x24, with only the keys that its texts name.
 //! With seed 0, the slots A, B and C are m1, m2 and m3.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use etcdtop::lab::actions::SlotAssignment;
 use etcdtop::lab::scenario::Scenario;
 use etcdtop::lab::scenarios::{TABLE, find};
+use etcdtop::recording::{Cursor, Recording, RecordingEntry};
 use itertools::Itertools;
+use jiff::Timestamp;
 
 use crate::common::pty::Pty;
 use crate::support::capacity::reserve_blocking;
@@ -161,6 +164,7 @@ struct Student {
     lesson: &'static Scenario,
     step: usize,
     leader: String,
+    recording: PathBuf,
 }
 
 impl Student {
@@ -232,11 +236,13 @@ impl Student {
         let position = choices.position(|choice| choice.starts_with(title)).expect(title);
         self.p.keys("A");
         self.p.wait("Actions on the lab");
+        let pressed_at = Timestamp::now();
         self.p.keys(&(DOWN.repeat(position) + "\r"));
         self.p.wait_until("the closed menu", |screen| !screen.contains("Actions on the lab"));
-        // A short action can end between two frames, so its start cannot be awaited.
-        std::thread::sleep(Duration::from_millis(500));
-        self.p.wait_within(STEP_TIMEOUT, "the end of the action", |screen| !screen.contains("running: "));
+        // A short action can end between two frames. The recording has each state of the coach.
+        self.p.wait_within(STEP_TIMEOUT, "the end of the action", |screen| {
+            !screen.contains("running: ") && has_finished_action(&self.recording, pressed_at)
+        });
     }
 
     fn select(&mut self, text: &str) {
@@ -283,14 +289,28 @@ impl Student {
     }
 }
 
+fn has_finished_action(file: &Path, since: Timestamp) -> bool {
+    let recording = Recording::open(file).unwrap();
+    let mut cursor = Cursor::default();
+    std::iter::from_fn(|| cursor.next(&recording)).any(|(_, entry)| {
+        let RecordingEntry::Coach(coach) = entry else { return false };
+        coach.running_action.is_none()
+            && coach.changed.iter().any(|change| change.is_action && change.at >= since)
+    })
+}
+
 fn leader_in_header(screen: &str) -> Option<&str> {
     screen.lines().find_map(|row| row.strip_prefix(" leader ")?.split(',').next())
 }
 
 fn play(lesson: &'static Scenario) {
     let _reservation = reserve_blocking(3);
-    let p = Pty::with_env(80, 24, &["lab", lesson.name, "--seed", "0"], &[("SHELL", "/bin/bash")]);
-    let mut student = Student { p: p.after_introduction(), lesson, step: 0, leader: String::new() };
+    let directory = tempfile::tempdir().unwrap();
+    let recording = directory.path().join("lesson.etcdtop");
+    let args = ["lab", lesson.name, "--seed", "0", "--record", recording.to_str().unwrap()];
+    let p = Pty::with_env(80, 24, &args, &[("SHELL", "/bin/bash")]);
+    let mut student =
+        Student { p: p.after_introduction(), lesson, step: 0, leader: String::new(), recording };
     let steps = moves_of(lesson.name);
     assert_eq!(steps.len(), lesson.texts.steps.len());
     student.p.wait_within(STEP_TIMEOUT, "the first step", |screen| screen.contains("hints left"));

@@ -1,7 +1,7 @@
 //! Compares findings and quantiles with the alerts of etcd's mixin, on scrapes of real clusters.
 //!
 //! The expected values are those of Prometheus 3.13 for `contrib/mixin` of etcd 3.6.10, at the end of each recording.
-//! `src/diagnose/tests/mixin.rs` has the thresholds.
+//! `diagnose/tests/mixin.rs` has the thresholds.
 
 use std::io::Read;
 use std::time::Duration;
@@ -154,7 +154,7 @@ fn findings_match_the_alerts_that_fire() {
         let is_alert = |f: &&Finding| f.severity > Severity::Note && RULES.contains(&name_of(f));
         let mut diagnoser = Diagnoser::default();
         diagnoser.set_history(history);
-        let found = diagnoser.conclude(&view, &Sources::default()).findings().to_vec();
+        let found = diagnoser.check(&view, &Sources::default()).findings().to_vec();
         assert_eq!(
             found.iter().flat_map(Finding::parts).filter(is_alert).map(describe).sorted().dedup().join(", "),
             expected,

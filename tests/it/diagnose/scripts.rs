@@ -14,7 +14,7 @@ use etcdtop::model::lease_call::{LeaseCall, LeaseOutcome};
 use etcdtop::model::member::MemberLog;
 use etcdtop::model::metrics::Histogram;
 use etcdtop::model::metrics::totals::ClusterTotals;
-use etcdtop::model::{ClusterEvidence, Event, MemberState, MemberView, Role, Term, TimeSpan};
+use etcdtop::model::{ClusterEvidence, Event, EventKind, MemberState, MemberView, Role, Term, TimeSpan};
 use etcdtop_diagnosis::testing::{cluster_without_findings, test_time, with_host};
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/timeline");
@@ -107,9 +107,11 @@ impl World {
             }
         }
         let diagnosis = watcher.diagnoser.observe(&Input::new(Arc::new(view.clone()), Purpose::Dashboard));
-        if watcher.last.is_some() {
-            watcher.events.extend_from_slice(diagnosis.events());
-        }
+        // Each first poll has these.
+        let is_first_look = |event: &&Event| {
+            watcher.last.is_none() && matches!(event.kind, EventKind::Verdict | EventKind::Membership)
+        };
+        watcher.events.extend(diagnosis.events().iter().filter(|event| !is_first_look(event)).cloned());
         view.add_scrapes_to(&mut self.stored);
         watcher.last = Some((view, diagnosis));
     }
@@ -222,7 +224,7 @@ impl World {
         self.poll();
         let Watcher { diagnoser, last, events } = self.watcher.as_ref().unwrap();
         let (view, followed) = last.as_ref().unwrap();
-        let diagnosis = diagnoser.conclude(view, &Sources::default());
+        let diagnosis = diagnoser.check(view, &Sources::default());
         match what {
             "entries" => {
                 let entries = diagnosis.describe_entries().into_iter();
@@ -237,7 +239,7 @@ impl World {
                     .map(|(at, line)| format!("{} {line}", format_span(TimeSpan::new(at.from, at.to))))
                     .collect()
             }
-            "report" => format_findings(&diagnoser.conclude_observation(view, &Sources::default())),
+            "report" => format_findings(&diagnoser.report(view, &Sources::default())),
             "events" => {
                 events.iter().map(|event| format!("{} {}", format_span(event.time), event.line)).collect()
             }

@@ -34,7 +34,7 @@ pub struct Diagnoser {
     previous: Option<Arc<ClusterEvidence>>,
     readings: ReadingCache,
     tracker: FindingTracker,
-    watched: ReportedFindings,
+    changes: ReportedFindings,
     /// The last diagnosis of a dashboard, without notices and events.
     shown: Box<Diagnosis>,
     events: Box<EventTracker>,
@@ -59,7 +59,7 @@ impl Diagnoser {
         Self::default().observe(&Input { sources: *sources, ..input })
     }
 
-    /// The only call that advances a diagnosis.
+    /// The only call that judges evidence. It runs all stages in their order.
     pub fn observe(&mut self, input: &Input<'_>) -> Diagnosis {
         let mut diagnosis = match &input.evidence {
             Some(evidence) => self.judge(Arc::clone(evidence), input),
@@ -86,7 +86,7 @@ impl Diagnoser {
         }
         let mut diagnosis = self.run_stages(evidence, input);
         if input.purpose == Purpose::Watch {
-            diagnosis.changes = self.watched.update(&self.tracker, &diagnosis.findings, |_| true);
+            diagnosis.changes = self.changes.update(&self.tracker, &diagnosis.findings, |_| true);
         }
         if input.purpose == Purpose::Dashboard {
             // No lesson is about this advice, and an incident has its own steps.

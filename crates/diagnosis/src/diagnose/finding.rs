@@ -126,7 +126,7 @@ pub struct Finding {
     /// Facts that the user needs for the next step, always shown. See [`Self::all_observations`].
     pub(in crate::diagnose) observations: Vec<Sentence>,
     /// See [`Self::shown_pane`].
-    pub(in crate::diagnose) pane: Pane,
+    pub(crate) pane: Pane,
 
     // What to do.
     /// The incident adds steps, and replaces those that are blocked now.
@@ -186,7 +186,7 @@ pub(in crate::diagnose) struct IncidentContext {
 
 impl Finding {
     /// Returns a finding without subject and evidence. Its past statement is `statement` too.
-    pub(in crate::diagnose) fn new(
+    pub(crate) fn new(
         rule: RuleId,
         member: Option<MemberId>,
         severity: Severity,
@@ -480,7 +480,7 @@ impl Finding {
         self.line_details().into_iter().fold(line, |line, detail| line.with_detail("; ", detail))
     }
 
-    pub(in crate::diagnose) fn add_observation(&mut self, line: impl Into<Sentence>) {
+    pub(crate) fn add_observation(&mut self, line: impl Into<Sentence>) {
         self.observations.push(line.into());
     }
 
@@ -515,11 +515,6 @@ impl Finding {
     /// Returns whether it belongs to the Keys screen.
     pub fn is_about_keys(&self) -> bool {
         self.shown_pane() == Pane::Keys
-    }
-
-    #[cfg(any(test, feature = "testing"))]
-    pub const fn set_pane(&mut self, pane: Pane) {
-        self.pane = pane;
     }
 
     /// Sets [`FindingKey::subject`].

@@ -87,18 +87,3 @@ pub(super) fn prometheus_labels(line: Sentence) -> Finding {
     let next = harmless!("use --prometheus-cluster-labels to name the labels of a cluster");
     Finding::new(RuleId::Prometheus, None, Severity::Warning, line, next, meaning)
 }
-
-/// Returns any finding, for the tests of screens and reports.
-#[cfg(any(test, feature = "testing"))]
-pub fn example(
-    severity: Severity,
-    line: impl Into<Sentence>,
-    next: NextStep,
-    observations: &[&str],
-) -> Finding {
-    let mut finding = Finding::new(RuleId::Settings, None, severity, line, next, "");
-    for line in observations {
-        finding.add_observation(*line);
-    }
-    finding
-}

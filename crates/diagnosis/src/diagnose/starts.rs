@@ -36,8 +36,9 @@ impl FindingStarts {
     }
 
     pub fn set_clock(&mut self, by: SignedDuration) {
-        for start in self.shown.values_mut() {
-            *start = shift_time(*start, by);
+        let past = self.past.iter_mut().flat_map(|(end, starts)| starts.values_mut().chain([end]));
+        for at in self.shown.values_mut().chain(past) {
+            *at = shift_time(*at, by);
         }
     }
 }

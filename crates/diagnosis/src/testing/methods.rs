@@ -6,9 +6,10 @@ use itertools::Itertools;
 
 use crate::advice::next_step::NextStep;
 use crate::diagnose::timeline::entry::Entry;
-use crate::diagnose::{Diagnoser, Diagnosis, Finding, Input, Purpose, Sources};
+use crate::diagnose::{Diagnoser, Diagnosis, Finding, Input, Pane, Purpose, RuleId, Sources};
 use crate::model::{
-    ClusterEvidence, ConnectionFlags, MemberKey, MemberView, MetricsSample, Sentence, TimeSpan, Verdict,
+    ClusterEvidence, ConnectionFlags, MemberKey, MemberView, MetricsSample, Sentence, Severity, TimeSpan,
+    Verdict,
 };
 
 /// Only a test can search a sentence.
@@ -75,11 +76,11 @@ impl Diagnoser {
         self.observe_for(Purpose::Watch, evidence, sources)
     }
 
-    pub fn conclude(&self, evidence: &ClusterEvidence, sources: &Sources<'_>) -> Diagnosis {
+    pub fn check(&self, evidence: &ClusterEvidence, sources: &Sources<'_>) -> Diagnosis {
         self.clone().observe_for(Purpose::Check, evidence, sources)
     }
 
-    pub fn conclude_observation(&self, evidence: &ClusterEvidence, sources: &Sources<'_>) -> Diagnosis {
+    pub fn report(&self, evidence: &ClusterEvidence, sources: &Sources<'_>) -> Diagnosis {
         self.clone().observe_for(Purpose::Report, evidence, sources)
     }
 
@@ -142,4 +143,24 @@ fn describe_entry(evidence: &ClusterEvidence, entry: &Entry) -> String {
     };
     let member = entry.member.as_ref().map_or("cluster".into(), |key| key.find(evidence).unwrap().label());
     format!("{}x {member} {kind} {:?}", entry.count, entry.sources)
+}
+
+impl Finding {
+    /// Returns any finding, for the tests of screens and reports.
+    pub fn example(
+        severity: Severity,
+        line: impl Into<Sentence>,
+        next: NextStep,
+        observations: &[&str],
+    ) -> Self {
+        let mut finding = Self::new(RuleId::Settings, None, severity, line, next, "");
+        for line in observations {
+            finding.add_observation(*line);
+        }
+        finding
+    }
+
+    pub const fn set_pane(&mut self, pane: Pane) {
+        self.pane = pane;
+    }
 }

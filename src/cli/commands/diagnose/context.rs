@@ -56,7 +56,7 @@ pub(super) fn add_hosts(
     let main = main_member(evidence, report.findings());
     for m in evidence.members.iter().sorted_by_key(|m| Some(*m) != main) {
         let is_main = Some(m) == main;
-        let mut rows = host_rows(evidence, report.diagnosis.signals(), report.findings(), m, &TimeZone::UTC);
+        let mut rows = host_rows(evidence, report.signals(), report.findings(), m, &TimeZone::UTC);
         if !explain {
             rows.retain(|row| {
                 if row.topic.is_resource() { is_main } else { row.mark.is_some() && !row.is_explained }

@@ -15,6 +15,7 @@ use crate::cli::exit::{Exit, PluginStatus};
 use crate::dashboard::state::Keymap;
 use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::host_rows::{HostRow, host_rows};
+use crate::diagnose::readings::Reading;
 use crate::diagnose::readings::resources::MemberResources;
 use crate::diagnose::{Diagnosis, Finding, NotRead, list_recent_events};
 use crate::model::cluster::hashes::HashCheck;
@@ -146,6 +147,11 @@ impl<'k> DiagnosisReport<'k> {
         self.diagnosis.findings()
     }
 
+    /// The query for a fleet has too few metrics for a list of signals.
+    pub(super) fn signals(&self) -> &[Reading] {
+        if self.evidence().is_from_prometheus { &[] } else { self.diagnosis.signals() }
+    }
+
     pub fn json(&self) -> DiagnosisJson<'_> {
         DiagnosisJson {
             at: self.evidence().at,
@@ -173,12 +179,7 @@ impl<'k> DiagnosisReport<'k> {
                 .map(|f| FindingJson::new(self.evidence(), f, self.keys))
                 .collect(),
             kernel_messages: self.kernel_messages(),
-            signals: self
-                .diagnosis
-                .signals()
-                .iter()
-                .map(|reading| SignalJson::new(self.evidence(), reading))
-                .collect(),
+            signals: self.signals().iter().map(|reading| SignalJson::new(self.evidence(), reading)).collect(),
             recent: self.recent.iter().map(|event| RecentJson::new(self.evidence(), event)).collect(),
             not_read: &self.not_read,
             hashes: self.hashes.as_ref().and_then(|h| h.as_ref().ok()),
@@ -212,7 +213,7 @@ impl<'k> DiagnosisReport<'k> {
     }
 
     pub(super) fn resources_of(&self, m: &MemberView) -> MemberResources {
-        MemberResources::new(self.evidence(), self.diagnosis.signals(), self.findings(), m)
+        MemberResources::new(self.evidence(), self.signals(), self.findings(), m)
     }
 
     /// Returns the messages of the last hour, the newest last. `None` if they were not read.
@@ -225,7 +226,7 @@ impl<'k> DiagnosisReport<'k> {
     fn this_host(&self) -> Option<ThisHost> {
         let evidence = self.evidence();
         for m in evidence.local_row().map(|(_, m)| m).into_iter().chain(&evidence.members) {
-            let rows = host_rows(evidence, self.diagnosis.signals(), self.findings(), m, &TimeZone::UTC);
+            let rows = host_rows(evidence, self.signals(), self.findings(), m, &TimeZone::UTC);
             if rows.iter().any(|row| !row.topic.is_resource()) {
                 return Some(ThisHost { member: m.label(), rows });
             }

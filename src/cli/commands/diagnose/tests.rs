@@ -11,7 +11,7 @@ use crate::advice::next_step::Action;
 use crate::cli::args::Cli;
 use crate::cli::output::{StreamStyle, TextReport};
 use crate::dashboard::state::Keymap;
-use crate::diagnose::{Diagnoser, Finding, FindingKind, OutageRole, Sources, notices};
+use crate::diagnose::{Diagnoser, Finding, FindingKind, OutageRole, Sources};
 use crate::model::{ClusterEvidence, ConnectionFlags, Severity, Verdict, VerdictKind};
 use crate::testing::recorded_states::{NAMES, STATES, recorded_states, recorded_views};
 use crate::testing::{cluster_without_findings, free_disk, host_usage, with_host, with_names};
@@ -28,7 +28,7 @@ fn report<'k>(keys: &'k Keymap, views: &[Arc<ClusterEvidence>]) -> DiagnosisRepo
         diagnoser.follow(view, &Sources::default());
     }
     let last = views.last().unwrap();
-    let diagnosis = diagnoser.conclude(last, &Sources::default());
+    let diagnosis = diagnoser.check(last, &Sources::default());
     let mut report = DiagnosisReport::new(keys, diagnosis).with_history(diagnoser.history());
     report.name = "etcd-7bf2".into();
     report.origin = "found on this host (kubeadm, https://127.0.0.1:2379)".into();
@@ -146,7 +146,7 @@ fn stored_reports() {
 }
 
 fn finding(severity: Severity, name: &str) -> Finding {
-    notices::example(severity, format!("line-{name}"), harmless!("see step-{name}"), &[])
+    Finding::example(severity, format!("line-{name}"), harmless!("see step-{name}"), &[])
 }
 
 /// Returns the lines and steps of [`finding`] in the order of the text.

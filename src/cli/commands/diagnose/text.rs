@@ -35,7 +35,7 @@ impl DiagnosisReport<'_> {
         let host = context::add_hosts(&mut out, self, shown);
         if !explain {
             let findings = self.findings().iter().chain(self.diagnosis.ended()).collect_vec();
-            signals::add_unusual(&mut out, self.evidence(), self.diagnosis.signals(), &findings);
+            signals::add_unusual(&mut out, self.evidence(), self.signals(), &findings);
         }
         if shown != ContextRows::Marked {
             context::add_events(&mut out, self, host.as_deref(), explain);
@@ -45,12 +45,12 @@ impl DiagnosisReport<'_> {
             out.row(Tone::Note, "note", note);
         }
         if explain {
-            out.table(signals::table(self.evidence(), self.diagnosis.signals(), width));
+            out.table(signals::table(self.evidence(), self.signals(), width));
         }
         let Self { observed_since, keys, .. } = self;
         let evidence = self.evidence();
         let findings = self.findings();
-        let signals = self.diagnosis.signals();
+        let signals = self.signals();
         FindingsText { evidence, findings, signals, observed_since: *observed_since, keys, explain }
             .add_to(&mut out);
         out

@@ -128,7 +128,7 @@ pub(super) async fn watch(
     let mut listed_at = Instant::now();
     let format = output_format(settings);
     loop {
-        collector.follow_needed_sources().await;
+        collector.follow_needed_usage().await;
         if listed_at.elapsed() > SNAPSHOT_INTERVAL {
             snapshot = latest_snapshot(settings, &collector.evidence, &lister).await;
             listed_at = Instant::now();
@@ -156,6 +156,7 @@ pub(super) async fn watch(
         if is_stdout_closed() {
             return Ok(Exit::Done);
         }
+        collector.follow_needed_clients();
         if views.changed().await.is_err() {
             return Err(eyre!("polling stopped after an internal error"));
         }

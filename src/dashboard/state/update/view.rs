@@ -1,4 +1,4 @@
-//! Handles what the diagnoser must know: a poll, the journal, a hash check, a notice, and a change of the clock.
+//! Handles what the diagnoser must know: a poll, the journal, a hash check, and a change of the clock.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -12,7 +12,7 @@ use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::panes::log::LogScope;
 use crate::dashboard::state::{ActionId, Screen, State};
 use crate::dashboard::ui::panes::worst_finding::current_steps;
-use crate::diagnose::{FindingKind, MemberKey, notices};
+use crate::diagnose::{Finding, FindingKind, MemberKey};
 use crate::lab::view::{CoachView, ScenarioState};
 use crate::model::{Alarm, AlarmKind, Bytes, MemberId, Role, Severity};
 use crate::ops::journal::history::{PastOperation, PastStep};
@@ -94,7 +94,7 @@ fn dashboard(screen: Screen) -> State {
 
 fn advise(s: &mut State, action: Action, severity: Severity) {
     let next = harmless!("see the step").by_action(action);
-    let mut finding = notices::example(severity, "a problem", next, &[]);
+    let mut finding = Finding::example(severity, "a problem", next, &[]);
     finding.key.member = Some(id(s, 1));
     finding.members = vec![MemberKey::Id(id(s, 1))];
     *s.shown.diagnosis.findings_mut() = vec![finding];
@@ -185,7 +185,7 @@ fn selection_wins_only_if_the_user_has_moved_it_since_the_advice() {
 fn key_of_two_findings_stands_only_at_the_step_that_it_does() {
     let finding = |keep, can_wait| {
         let next = harmless!("keep {keep}").by_action(Action::Compact(keep));
-        let mut f = notices::example(Severity::Note, "a problem", next, &[]);
+        let mut f = Finding::example(Severity::Note, "a problem", next, &[]);
         f.can_wait = can_wait;
         f
     };

@@ -39,18 +39,18 @@ pub(super) fn poll_events(
         if let Some(change) = leader_change {
             add_leader_change(change, before, after, &mut list);
         }
-        membership(before, after, &mut list);
+        add_membership_changes(before, after, &mut list);
     } else {
-        first_member_list(after, &mut list);
+        add_first_member_list(after, &mut list);
     }
     for m in &after.members {
         let Some(old) = find_same(before, m) else { continue };
         if is_state_change(old, m) && !after.is_gap() {
             list.push(m.state.severity(), EventKind::Member, m.id, state_line(old, m));
         }
-        version_change(old, m, &mut list);
+        add_version_change(old, m, &mut list);
     }
-    alarm_changes(before, after, &mut list);
+    add_alarm_changes(before, after, &mut list);
     let mut events = list.events;
     let (old, new) = verdicts;
     if old.kind != new.kind {
@@ -59,7 +59,7 @@ pub(super) fn poll_events(
     events
 }
 
-fn first_member_list(view: &ClusterView, events: &mut EventList) {
+fn add_first_member_list(view: &ClusterView, events: &mut EventList) {
     let Some(id) = view.cluster_id else { return };
     let mut line = match view.member_count() {
         0 => return,
@@ -96,7 +96,7 @@ fn is_state_change(old: &MemberView, now: &MemberView) -> bool {
     !has_own_event
 }
 
-fn version_change(old: &MemberView, now: &MemberView, events: &mut EventList) {
+fn add_version_change(old: &MemberView, now: &MemberView, events: &mut EventList) {
     if let Some(old_status) = &old.status
         && let Some(status) = &now.status
         && old_status.version != status.version
@@ -106,7 +106,7 @@ fn version_change(old: &MemberView, now: &MemberView, events: &mut EventList) {
     }
 }
 
-fn alarm_changes(before: &ClusterView, after: &ClusterView, events: &mut EventList) {
+fn add_alarm_changes(before: &ClusterView, after: &ClusterView, events: &mut EventList) {
     for alarm in after.alarms.iter().filter(|alarm| !before.alarms.contains(alarm)) {
         let line = sentence!("alarm {} raised by {}", alarm.kind.to_string(), after.named(alarm.member));
         events.push(Severity::Critical, EventKind::Alarm, MemberId::non_zero(alarm.member.0), line);
@@ -187,7 +187,7 @@ fn add_leader_change(
     events.push(severity, EventKind::Leader, member, line);
 }
 
-fn membership(before: &ClusterView, after: &ClusterView, events: &mut EventList) {
+fn add_membership_changes(before: &ClusterView, after: &ClusterView, events: &mut EventList) {
     for m in after.members.iter().filter(|m| m.listed) {
         let Some(id) = m.id else { continue };
         let line = match before.member(id).filter(|old| old.listed) {

@@ -22,7 +22,7 @@ pub(super) fn watch_job(interval: u64, gain_mib: u64, end: u64) -> (Diagnoser, D
 }
 
 fn recent_stalls(diagnoser: &Diagnoser, evidence: &ClusterEvidence) -> String {
-    let diagnosis = diagnoser.conclude(evidence, &Sources::default());
+    let diagnosis = diagnoser.check(evidence, &Sources::default());
     let events = list_recent_events(&diagnosis, &diagnoser.history);
     events.iter().map(|e| format!("{} {}", e.subject(evidence), e.line)).join("\n")
 }
@@ -77,7 +77,7 @@ fn two_voters_at_once_are_one_warning_also_if_one_is_ours() {
     let mut diagnoser = Diagnoser::default();
     diagnoser.history.defragmented_by_us = view.members[0].id;
     diagnoser.history.push(&view);
-    let Diagnosis { verdict, findings, .. } = diagnoser.conclude(&view, &Sources::default());
+    let Diagnosis { verdict, findings, .. } = diagnoser.check(&view, &Sources::default());
     assert_eq!((verdict.kind, findings.len()), (VerdictKind::Warning, 1));
     assert_eq!(findings[0].key.rule, RuleId::MemberDefragmented);
     assert_eq!(verdict.reason.member_names(), ["m1", "m2"]);

@@ -68,7 +68,7 @@ fn reading((view, history): &Cluster, name: &str) -> Reading {
 fn recent_events((view, history): &Cluster) -> Vec<crate::model::Event> {
     let mut diagnoser = Diagnoser::default();
     diagnoser.history = history.clone();
-    list_recent_events(&diagnoser.conclude(view, &Sources::default()), history)
+    list_recent_events(&diagnoser.check(view, &Sources::default()), history)
 }
 
 /// The stalls take more than 8 s.
@@ -639,10 +639,7 @@ fn slow_disk_of_the_leader_stays_critical_when_another_member_fails() {
     let mut diagnoser = Diagnoser::default();
     diagnoser.history = history;
     let view = crate::testing::with_state(view, 2, MemberState::Refused, "why");
-    assert_eq!(
-        diagnoser.conclude(&view, &Sources::default()).verdict.kind,
-        crate::model::VerdictKind::Critical
-    );
+    assert_eq!(diagnoser.check(&view, &Sources::default()).verdict.kind, crate::model::VerdictKind::Critical);
 }
 
 #[test]

@@ -9,7 +9,6 @@ use crate::cli::commands::diagnose::DiagnosisReport;
 use crate::cli::commands::diagnose::findings::has_short_steps;
 use crate::cli::output::{StreamStyle, TextReport};
 use crate::dashboard::state::Keymap;
-use crate::diagnose::notices;
 use crate::diagnose::{Finding, FindingKind, RuleId};
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::{ClusterEvidence, MemberState, Severity};
@@ -111,10 +110,10 @@ fn report_that_is_too_long_loses_only_its_context_without_a_mark() {
 
 #[test]
 fn interrupted_operation_has_no_step_beside_a_critical_finding() {
-    let mut interrupted = notices::example(Severity::Note, "", NextStep::default(), &[]);
+    let mut interrupted = Finding::example(Severity::Note, "", NextStep::default(), &[]);
     interrupted.kind = FindingKind::Interrupted;
     let mut all = vec![interrupted.clone()];
     assert!(has_short_steps(&interrupted, &all));
-    all.push(notices::example(Severity::Critical, "", NextStep::default(), &[]));
+    all.push(Finding::example(Severity::Critical, "", NextStep::default(), &[]));
     assert!(!has_short_steps(&interrupted, &all));
 }

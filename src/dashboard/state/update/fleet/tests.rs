@@ -73,10 +73,7 @@ fn clusters_are_sorted_by_name_quota_and_size() {
 
 #[test]
 fn no_context_is_selected_before_all_have_responded() {
-    let mut s = fleet(vec![
-        context("a", &ClusterEvidence::empty(test_time())),
-        context("b", &cluster_without_findings(3)),
-    ]);
+    let mut s = fleet(vec![crate::testing::new_context("a"), context("b", &cluster_without_findings(3))]);
     assert_eq!(selected(&s), "a");
     let hung = with_state(cluster_without_findings(3), 1, MemberState::Hung, "accepts TCP");
     update(&mut s, Message::Fleet(vec![context("b", &hung)]));

@@ -5,7 +5,7 @@ use itertools::{Itertools, iproduct};
 use super::super::{no_space, pane, press, state, text};
 use crate::advice::change::Change;
 use crate::dashboard::state::State;
-use crate::diagnose::{RuleId, notices};
+use crate::diagnose::{Finding, RuleId};
 use crate::model::{ClusterEvidence, Severity, Verdict, VerdictKind};
 use crate::model::{Part, Sentence};
 use crate::testing::{AWS_NAMES, cluster_without_findings, healthy, with_names};
@@ -59,7 +59,7 @@ fn with_findings(evidence: &ClusterEvidence, count: usize, severity: Severity) -
     for number in 0..count {
         let place = Part::place(s.shown.evidence(), &s.shown.evidence().members[..=number % 3]);
         let line = Sentence::from(format!("problem {number:02} lasts")).with(place);
-        let mut finding = notices::example(severity, line, Change::new("repair it").measured(), &[]);
+        let mut finding = Finding::example(severity, line, Change::new("repair it").measured(), &[]);
         finding.key.rule = RuleId::UnusualSignal;
         finding.key.subject = Some(number.to_string());
         s.shown.diagnosis.findings_mut().push(finding);

@@ -77,7 +77,7 @@ fn report(mut change: impl FnMut(u64, &mut ClusterEvidence)) -> Diagnosis {
         diagnoser.follow(view, &Sources::default());
         last = Some(view.clone());
     });
-    diagnoser.conclude_observation(&last.unwrap(), &Sources::default())
+    diagnoser.report(&last.unwrap(), &Sources::default())
 }
 
 fn expect_past_warning(report: &Diagnosis, rule: RuleId, until: i64) {
@@ -338,7 +338,7 @@ fn command_that_observes_for_some_seconds_ends_a_slow_disk_since_its_last_run() 
             diagnoser.follow(view, &Sources::default());
         }
     });
-    let diagnosis = diagnoser.conclude(&view, &Sources::default());
+    let diagnosis = diagnoser.check(&view, &Sources::default());
     assert_eq!((diagnosis.verdict.kind, diagnosis.ended.len()), (VerdictKind::Healthy, 1));
 }
 

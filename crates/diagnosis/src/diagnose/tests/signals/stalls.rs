@@ -98,7 +98,7 @@ impl World {
         for count in 0..=more_scrapes {
             diagnoser.follow(&view(count), &Sources::default());
         }
-        diagnoser.conclude_observation(&view(more_scrapes), &Sources::default())
+        diagnoser.report(&view(more_scrapes), &Sources::default())
     }
 
     fn end(&self) -> i64 {
