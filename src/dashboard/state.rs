@@ -14,6 +14,7 @@ pub(crate) mod queries;
 pub(crate) mod recorded_timeline;
 pub mod replay_seeker;
 pub mod screen;
+mod session;
 mod toast;
 pub mod update;
 

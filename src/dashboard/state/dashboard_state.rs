@@ -19,25 +19,24 @@ use super::message::{ContentsResult, Effect};
 use super::observation::Observation;
 use super::observation::keys::{KeyTable, KeysState};
 use super::overlay::Overlay;
-use super::panes::demo::DemoGuide;
 use super::panes::evidence::ShownFinding;
-use super::panes::fleet::FleetAccess;
 use super::panes::log::{LogRow, LogTable};
 use super::panes::signals::SignalTable;
 use super::screen::Screen;
+pub use super::session::SessionInfo;
 use super::toast::{ToastKind, ToastQueue};
 use crate::config::ThemeName;
 use crate::diagnose::history::past::PAST_SPAN;
 use crate::diagnose::history::{COARSE_SPAN, FINE_SPAN};
-use crate::diagnose::{self, Notice, Pane, Purpose};
+use crate::diagnose::{Notice, Pane};
 use crate::lab::view::LessonPane;
 use crate::lab::view::diagram::Diagram;
 use crate::model::cluster::event::EventKind;
-use crate::model::ids::cluster_name;
 use crate::model::keys::KeyGroup;
-use crate::model::{ClusterEvidence, ClusterId, MemberId, Revision, Sentence, Severity};
+use crate::model::{ClusterEvidence, MemberId, Revision, Sentence, Severity};
 use crate::ops::journal::operation::Operation;
 use crate::ops::operations::delete::DeleteTarget;
+use crate::recording::RecordingEntry;
 use mode::DashboardMode;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,36 +96,6 @@ impl DisplayStyle {
     /// Stores the background if the terminal has reported it. Returns whether it has changed.
     pub(crate) fn set_background(&mut self, reported: Background) -> bool {
         reported != Background::Unknown && replace(&mut self.background, reported) != reported
-    }
-}
-
-/// Settings of the dashboard that belong to one cluster. Polls do not change them.
-#[derive(Clone, Debug, Default)]
-pub struct SessionInfo {
-    /// Name of the context. Empty without one.
-    pub name: String,
-    /// A short form of the endpoints that the user gave. Empty if a context selects the cluster.
-    pub endpoints: String,
-    /// Endpoints and certificates come from here, such as `--endpoints` or
-    /// `kubeadm, /etc/kubernetes/pki/etcd`.
-    pub origin: String,
-    /// If changes are not possible, this names the cause, such as `--read-only`.
-    pub read_only: Option<String>,
-    pub lab: bool,
-    pub demo: Option<DemoGuide>,
-    pub fleet_access: FleetAccess,
-    pub snapshot_path: PathBuf,
-    pub max_snapshot_age: Option<Duration>,
-    pub skips_v2_keys: bool,
-    /// Operations write this key to prove that writes work.
-    pub proof_key: String,
-    /// Notes about settings and files, shown after the findings of every view.
-    pub notices: Vec<Notice>,
-}
-
-impl SessionInfo {
-    pub(crate) fn cluster_name(&self, id: Option<ClusterId>) -> String {
-        cluster_name(&self.name, id, &self.endpoints)
     }
 }
 
@@ -373,10 +342,18 @@ impl State {
 
     /// Adds an event and also shows it at the bottom.
     pub(super) fn announce(&mut self, severity: Severity, kind: EventKind, line: impl Into<Sentence>) {
-        let line = line.into();
-        let toast = if severity > Severity::Note { ToastKind::Error } else { ToastKind::Info };
-        self.show_toast(toast, line.to_string());
-        self.shown.add_event(severity, kind, line);
+        self.shown.announce(severity, kind, line);
+        self.show_announcements();
+    }
+
+    pub(super) fn show_announcements(&mut self) {
+        for (severity, line) in std::mem::take(&mut self.shown.announcements) {
+            self.show_toast(if severity > Severity::Note { ToastKind::Error } else { ToastKind::Info }, line);
+        }
+    }
+
+    pub(super) fn apply(&mut self, entry: RecordingEntry) {
+        self.shown.apply(entry, &self.session);
     }
 
     pub(crate) fn format_time(&self, at: Timestamp, format: &str) -> String {
@@ -395,12 +372,7 @@ impl State {
 
     /// Shows a change of the notices before the next poll.
     pub(super) fn renew_notices(&mut self) {
-        self.shown.diagnosis = self.shown.diagnoser.observe(&diagnose::Input {
-            purpose: Purpose::Dashboard,
-            interruption: self.shown.interruption.as_ref(),
-            notices: &self.session.notices,
-            ..diagnose::Input::default()
-        });
+        self.shown.renew_notices(&self.session);
     }
 
     /// Returns the newest observation, whatever is on screen. Plans use only this one.

@@ -1,5 +1,6 @@
 //! Everything that the dashboard knows about a cluster at one time.
 
+mod entries;
 pub(crate) mod keys;
 pub(crate) mod operations;
 pub(crate) mod snapshot_directory;
@@ -25,6 +26,7 @@ use crate::model::{
 };
 use crate::ops::newest_snapshot;
 use crate::snapshot::SavedSnapshot;
+pub(crate) use entries::{MAX_EVENTS, MIN_CLOCK_JUMP, describe_end, new_actions};
 use keys::KeyData;
 use operations::OperationsState;
 use snapshot_directory::SnapshotDirectory;
@@ -49,6 +51,8 @@ pub struct Observation {
     pub member_numbers: BTreeMap<MemberId, usize>,
     pub hashes: Option<HashCheck>,
     pub events: VecDeque<Event>,
+    /// The new events that the footer has not shown as a message yet.
+    pub(super) announcements: Vec<(Severity, String)>,
     /// Number of the first events that come from Prometheus.
     pub(super) past_event_count: usize,
     /// Round trips that ignore small changes, so that their cells are not redrawn every second.
@@ -82,6 +86,7 @@ impl Observation {
             member_numbers: BTreeMap::new(),
             hashes: None,
             events: VecDeque::new(),
+            announcements: Vec::new(),
             past_event_count: 0,
             pings: BTreeMap::new(),
             interval,
@@ -145,6 +150,13 @@ impl Observation {
     pub(super) fn add_event(&mut self, severity: Severity, kind: EventKind, line: impl Into<Sentence>) {
         let line = line.into();
         self.events.push_back(Event::new(self.data_time, severity, kind, None, line));
+    }
+
+    /// Adds an event that is also shown as a message.
+    pub(super) fn announce(&mut self, severity: Severity, kind: EventKind, line: impl Into<Sentence>) {
+        let line = line.into();
+        self.announcements.push((severity, line.to_string()));
+        self.add_event(severity, kind, line);
     }
 
     pub(crate) fn state_label(&self, m: &MemberView) -> &'static str {

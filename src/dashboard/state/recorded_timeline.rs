@@ -1,19 +1,18 @@
-//! The whole timeline of a recording. A dashboard without a screen makes it, so it has the same events.
+//! The whole timeline of a recording. It has the events of a dashboard, because both use an [`Observation`].
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::dashboard_state::{DisplayStyle, State};
-use super::keymap::Keymap;
-use super::message::{Message, ReplayEvent};
 use super::observation::Observation;
-use super::update::replay::new_state;
-use super::update::update;
-use crate::diagnose::{Episode, Finding, LifeStage};
+use super::session::SessionInfo;
+use crate::diagnose::{Episode, Finding, LifeStage, Resumption};
 use crate::model::cluster::event::EventKind;
 use crate::model::units::shift_time;
-use crate::model::{ClusterId, Event, MemberId, Sentence, Severity, TimeSpan, VerdictKind, sentence};
+use crate::model::{
+    ClusterEvidence, ClusterId, Event, MemberId, Sentence, Severity, TimeSpan, VerdictKind, sentence,
+};
 use crate::ops::journal::history::OperationHistory;
 use crate::ops::outcome::OperationOutcome;
 use crate::ops::plan::PlanId;
@@ -52,35 +51,44 @@ pub(crate) struct RecordedTimeline {
 
 impl RecordedTimeline {
     pub fn read(recording: &Recording) -> Self {
-        let start = recording.start_time();
-        let mut state =
-            new_state(recording.meta(), start, Vec::new(), DisplayStyle::default(), Keymap::default());
+        let session = SessionInfo::of_recording(recording.meta());
+        let start = Arc::new(ClusterEvidence::empty(recording.start_time()));
+        let mut shown = Observation::new(start, recording.meta().interval());
         let mut timeline = Self::default();
         let mut cursor = Cursor::default();
         while let Some((record, entry)) = cursor.next(recording) {
-            timeline.add_entry(&mut state, record.at, entry);
+            timeline.add_entry(&mut shown, &session, record.at, entry);
         }
-        for event in state.shown.diagnoser.take_last_losses() {
-            timeline.add_event(&state.shown, event);
+        for event in shown.diagnoser.take_last_losses() {
+            timeline.add_event(&shown, event);
         }
         // The times before and after a change of the clock cannot be compared.
         for part in timeline.events.split_mut(|row| matches!(row.event.kind, EventKind::Clock(_))) {
             part.sort_by_key(|row| row.event.time.latest);
         }
         timeline.findings.sort_by_key(|row| row.time.from);
-        timeline.cluster = state.session.cluster_name(timeline.cluster_id);
+        timeline.cluster = session.cluster_name(timeline.cluster_id);
         timeline
     }
 
-    fn add_entry(&mut self, state: &mut State, at: Timestamp, entry: RecordingEntry) {
-        let shown = &mut state.shown;
+    fn add_entry(
+        &mut self,
+        shown: &mut Observation,
+        session: &SessionInfo,
+        at: Timestamp,
+        entry: RecordingEntry,
+    ) {
+        shown.announcements.clear();
         shown.events.clear();
-        let clock_ahead = shown.clock_ahead;
         let running = shown.operations.running().map(|operation| operation.plan.id.clone());
-        update(state, Message::Replay(ReplayEvent::Entry(at, Box::new(entry.clone()))));
-        let shown = &state.shown;
+        let clock_change = shown.start_entry(at, &entry);
+        if let Some(by) = clock_change {
+            shown.set_clock(by, session);
+        }
+        shown.apply(entry.clone(), session);
+        shown.set_interruption(shown.find_interruption(session, |_, _| Resumption::Key), session);
         match entry {
-            RecordingEntry::View(_) => self.add_view(shown, shown.clock_ahead - clock_ahead),
+            RecordingEntry::View(_) => self.add_view(shown, clock_change.unwrap_or_default()),
             RecordingEntry::Started(operation) if operation.is_running() => {
                 self.add_operation(shown, &operation.plan.id, operation.started_at(), &operation.plan.title);
                 // The dashboard has an event for the end of its own operation.
@@ -195,12 +203,13 @@ fn operation_event(time: TimeSpan, severity: Severity, line: Sentence) -> Event 
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
-    use crate::dashboard::state::update::replay::initial_entries;
+    use crate::dashboard::state::dashboard_state::DisplayStyle;
+    use crate::dashboard::state::message::ReplayEvent;
+    use crate::dashboard::state::update::replay::{initial_entries, new_state};
+    use crate::dashboard::state::{Keymap, Message, update};
     use crate::diagnose::RuleId;
-    use crate::model::{Alarm, AlarmKind, ClusterEvidence};
+    use crate::model::{Alarm, AlarmKind};
     use crate::ops::event::OperationEvent;
     use crate::ops::journal::operation::Operation;
     use crate::ops::plan::{DefragOptions, PlanRequest};

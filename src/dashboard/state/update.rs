@@ -28,8 +28,6 @@ use super::message::{Effect, Message, ReplayEvent};
 use super::observation::keys::KeysEvent;
 use super::screen::Screen;
 use crate::diagnose::FindingKey;
-use crate::model::Severity;
-use crate::model::cluster::event::EventKind;
 use crate::recording::RecordingEntry;
 
 pub(crate) use self::input::MIN_SIZE;
@@ -143,39 +141,30 @@ fn on_change(state: &mut State, msg: Message) {
     }
 }
 
-/// Applies an entry of a live cluster or of a recording.
+/// Applies an entry of a live cluster or of a recording, and lets the screen react to it.
 fn on_entry(state: &mut State, entry: RecordingEntry) {
     match entry {
         RecordingEntry::View(view) => view::on_view(state, view),
-        RecordingEntry::Started(operation) => operation::on_start(state, *operation),
         RecordingEntry::Operation(event) => operation::on_event(state, event),
-        RecordingEntry::Progress(progress) => {
-            if let Some(operation) = &mut state.shown.operations.operation {
-                operation.progress = progress;
-            }
-        }
         RecordingEntry::Refused(reason) => operation::on_refusal(state, reason),
-        RecordingEntry::Journal(history) => view::on_journal(state, *history),
-        RecordingEntry::Listed(listing, free_space) => {
-            state.shown.snapshots.listing = Some(listing);
-            state.shown.snapshots.free_space = Some(free_space);
+        RecordingEntry::Journal(_) => {
+            state.apply(entry);
+            view::update_interruption(state);
         }
         RecordingEntry::Verified(path, damages) => snapshot_directory::on_verified(state, path, damages),
-        RecordingEntry::Compared(Ok(check)) => view::on_hash_check(state, check),
-        RecordingEntry::Compared(Err(reason)) => {
-            state.announce(Severity::Warning, EventKind::Finding, format!("the hash check failed: {reason}"));
-        }
         RecordingEntry::Keys(report) => keys::on_event(state, KeysEvent::Report(report)),
         RecordingEntry::Coach(view) => coach::on_event(state, view),
-        RecordingEntry::UserAction(action) => replay::apply_action(state, action),
-        RecordingEntry::Meta(_) | RecordingEntry::End => {}
+        _ => state.apply(entry),
     }
+    state.show_announcements();
 }
 
 fn on_replay_event(state: &mut State, event: ReplayEvent) {
     match event {
         ReplayEvent::Entry(clock, entry) => {
-            replay::before_entry(state, clock, &entry);
+            if let Some(by) = state.shown.start_entry(clock, &entry) {
+                view::on_clock_set(state, by);
+            }
             // The effects are in the recording too.
             let _ = update(state, Message::Recorded(*entry));
         }

@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use crate::dashboard::state::update::replay::MIN_CLOCK_JUMP;
+use crate::dashboard::state::observation::MIN_CLOCK_JUMP;
 use crate::os::time_since_boot;
 
 /// Compares the host's clock with the time since the host was started, which cannot be set.

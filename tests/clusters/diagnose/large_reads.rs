@@ -73,7 +73,7 @@ async fn wait_for_load(cluster: &TestCluster, is_complete: impl Fn(&MemberLoad) 
             watch.history(),
             &etcdtop::diagnose::Timeline::new(&watch.view, watch.history()),
         );
-        watch.view.members.first().map(|m| member_load(&watch.view, &signals, m)).unwrap_or_default()
+        watch.view.members.first().map_or_default(|m| member_load(&watch.view, &signals, m))
     };
     watch.wait_until("the load", |watch| is_complete(&load(watch))).await;
     let load = load(&watch);

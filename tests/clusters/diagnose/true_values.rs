@@ -254,7 +254,7 @@ async fn requests_of_a_lost_quorum_are_listed_and_leave_no_warning() {
     }
     watch.wait_healthy().await;
     assert!(
-        watch.ended.iter().flat_map(Finding::parts).any(|f| f.line().to_string() == "the quorum was lost"),
+        watch.ended.iter().flat_map(Finding::parts).any(|f| f.line() == "the quorum was lost"),
         "{:#?}",
         watch.ended
     );

@@ -202,7 +202,7 @@ fn compare_metrics(texts: &[String]) {
     assert_eq!(documented, real, "the metrics in automation.md differ from the real ones");
     for row in table("metrics") {
         let metric = quoted_names(&row[0]).next().unwrap();
-        let documented: BTreeSet<_> = row.get(2).map(|cell| quoted_names(cell).collect()).unwrap_or_default();
+        let documented: BTreeSet<_> = row.get(2).map_or_default(|cell| quoted_names(cell).collect());
         assert_eq!(documented, labels(texts, &metric), "labels of {metric}");
     }
 }

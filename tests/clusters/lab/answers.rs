@@ -350,7 +350,7 @@ impl ScenarioPlayer {
             }
             AnswerStep::ReplaceMember(slot) => {
                 let member = id(slot)?;
-                let old = view.member(member).map(NewMember::from_view).unwrap_or_default();
+                let old = view.member(member).map_or_default(NewMember::from_view);
                 let new = NewMember { name: slots.name(MemberSlot::New), peer_urls: old.peer_urls };
                 PlanRequest::Member(MemberRequest::Replace { member, name: old.name, new })
             }

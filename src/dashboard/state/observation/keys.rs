@@ -90,6 +90,43 @@ impl KeysState {
 }
 
 impl KeyData {
+    pub fn apply(&mut self, event: KeysEvent) {
+        let (query, error) = match event {
+            KeysEvent::Report(KeyReport::Counts(counts)) => {
+                let parent = &counts.level.parent;
+                self.counts.retain(|above| {
+                    above.level.parent != *parent && parent.path.starts_with(&above.level.parent.path)
+                });
+                self.counts.push(counts);
+                (KeyQuery::Keys, None)
+            }
+            KeysEvent::Report(KeyReport::Sizes(sizes)) => {
+                self.sizes = Some(sizes);
+                (KeyQuery::Sizes, None)
+            }
+            KeysEvent::Report(KeyReport::Writes(writes)) => {
+                self.writes = Some(writes);
+                (KeyQuery::Writes, None)
+            }
+            KeysEvent::Details(key, details) => {
+                self.details = Some((key, details));
+                (KeyQuery::Keys, None)
+            }
+            KeysEvent::SizesProgress(progress) => {
+                self.sizes_progress = self.sizes_progress.and(Some(progress));
+                return;
+            }
+            KeysEvent::Failed(query, reason) => (query, Some(reason)),
+        };
+        match query {
+            KeyQuery::Sizes => self.sizes_progress = None,
+            KeyQuery::Writes if error.is_some() => self.writes = None,
+            _ => {}
+        }
+        self.errors.remove(&query);
+        self.errors.extend(error.map(|reason| (query, reason)));
+    }
+
     pub(crate) fn counts_of(&self, parent: &KeyGroup) -> Option<&Arc<KeyCounts>> {
         self.counts.iter().find(|counts| counts.level.parent == *parent)
     }

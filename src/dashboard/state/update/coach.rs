@@ -1,22 +1,17 @@
-//! The coach of the lab: its events in the timeline, and the menu of actions.
+//! The coach of the lab: what the screen does about its news, and the menu of actions.
 
 use super::navigation;
 use crate::dashboard::state::message::LabRequest;
+use crate::dashboard::state::observation::new_actions;
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::overlay::lab_menu::{LabMenu, LabMenuEntry};
 use crate::dashboard::state::{Effect, Screen, State};
 use crate::lab::view::{CoachView, ScenarioState};
-use crate::model::Severity;
-use crate::model::cluster::event::EventKind;
+use crate::recording::RecordingEntry;
 
-/// One update of the coach contains at most this many changes.
-const MAX_CHANGES: usize = 12;
-
-/// Stores the new texts and adds what changed to the timeline.
 pub(super) fn on_event(state: &mut State, now: Box<CoachView>) {
-    let before = state.shown.coach.take().filter(|b| b.scenario == now.scenario);
+    let before = state.shown.coach.clone().filter(|b| b.scenario == now.scenario);
     let before = before.as_deref();
-    let kind = EventKind::Operation;
     let has_lesson = now.state != ScenarioState::Sandbox;
     let has_new_diagram = now.diagram.is_some() && before.is_none_or(|b| b.diagram.is_none());
     if has_lesson && has_new_diagram && state.screen == Screen::Overview && !state.mode.is_replay() {
@@ -26,41 +21,14 @@ pub(super) fn on_event(state: &mut State, now: Box<CoachView>) {
     if let Some(finished) = before.filter(|b| b.step < now.step && !state.mode.is_replay()) {
         state.held_pane.get_or_insert(finished.pane());
     }
-    if now.state == ScenarioState::Running
-        && before.is_none_or(|b| b.step != now.step || b.state != ScenarioState::Running)
-    {
-        // The coach shows the task, beside the events and above the messages.
-        if now.step > 1 {
-            let line = format!("lab: step {} of {} is done", now.step - 1, now.step_count);
-            state.announce(Severity::Note, kind, line);
-        } else {
-            state.shown.add_event(Severity::Note, kind, format!("lab: {} has started", now.scenario));
-        }
-    }
-    // The timeline of a recording also contains the user's actions and mistakes.
-    let known = before.map_or(&[][..], |b| b.changed.as_slice());
-    let fresh = now.changed.iter().rev().take(MAX_CHANGES).rev().filter(|c| !known.contains(c));
-    for change in fresh.filter(|c| c.is_action) {
-        state.shown.add_event(Severity::Note, kind, format!("lab: {}", change.line));
-        // Without a lesson, no pane shows the action and its result.
-        if !has_lesson {
+    // Without a lesson, no pane shows the action and its result.
+    if !has_lesson {
+        for line in new_actions(before, &now) {
             state.toasts.remove_progress();
-            state.show_message(change.line.clone());
+            state.show_message(line);
         }
     }
-    for mistake in now.mistakes.iter().filter(|m| before.is_none_or(|b| !b.mistakes.contains(m))) {
-        state.announce(Severity::Warning, kind, format!("lab: mistake: {mistake}"));
-    }
-    if before.is_none_or(|b| b.state != now.state) {
-        match &now.state {
-            ScenarioState::Solved => state.announce(Severity::Note, kind, "lab: solved"),
-            ScenarioState::Lost(reason) => {
-                state.announce(Severity::Warning, kind, format!("lab: lost: {reason}"));
-            }
-            ScenarioState::Preparing(_) | ScenarioState::Running | ScenarioState::Sandbox => {}
-        }
-    }
-    state.shown.coach = Some(now);
+    state.apply(RecordingEntry::Coach(now));
 }
 
 /// The key that opens the menu runs nothing. Enter does.

@@ -5,7 +5,6 @@ use crate::dashboard::state::frame::FrameLayout;
 use crate::dashboard::state::list::{ListId, RowKey};
 use crate::dashboard::state::observation::keys::{KeyQuery, KeysEvent};
 use crate::dashboard::state::{Effect, Screen, State};
-use crate::model::keys::KeyReport;
 use crate::ops::Progress;
 
 pub(super) fn on_event(state: &mut State, event: KeysEvent) {
@@ -15,41 +14,7 @@ pub(super) fn on_event(state: &mut State, event: KeysEvent) {
     {
         list::select_by(state, ListId::Keys, 0);
     }
-    let data = &mut state.shown.keys;
-    let (query, error) = match event {
-        KeysEvent::Report(KeyReport::Counts(counts)) => {
-            let parent = &counts.level.parent;
-            data.counts.retain(|above| {
-                above.level.parent != *parent && parent.path.starts_with(&above.level.parent.path)
-            });
-            data.counts.push(counts);
-            (KeyQuery::Keys, None)
-        }
-        KeysEvent::Report(KeyReport::Sizes(sizes)) => {
-            data.sizes = Some(sizes);
-            (KeyQuery::Sizes, None)
-        }
-        KeysEvent::Report(KeyReport::Writes(writes)) => {
-            data.writes = Some(writes);
-            (KeyQuery::Writes, None)
-        }
-        KeysEvent::Details(key, details) => {
-            data.details = Some((key, details));
-            (KeyQuery::Keys, None)
-        }
-        KeysEvent::SizesProgress(progress) => {
-            data.sizes_progress = data.sizes_progress.and(Some(progress));
-            return;
-        }
-        KeysEvent::Failed(query, reason) => (query, Some(reason)),
-    };
-    match query {
-        KeyQuery::Sizes => data.sizes_progress = None,
-        KeyQuery::Writes if error.is_some() => data.writes = None,
-        _ => {}
-    }
-    data.errors.remove(&query);
-    data.errors.extend(error.map(|reason| (query, reason)));
+    state.shown.keys.apply(event);
 }
 
 pub(super) fn toggle_sizes(state: &mut State) {

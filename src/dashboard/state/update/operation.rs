@@ -2,39 +2,28 @@
 
 use jiff::SignedDuration;
 
-use super::{follow_up, replay, view};
+use super::{follow_up, replay};
 use crate::dashboard::state::message::SnapshotTask;
-use crate::dashboard::state::observation::operations::OperationFollowUp;
+use crate::dashboard::state::observation::describe_end;
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::{Effect, Key, KeyCode, State};
-use crate::model::cluster::event::EventKind;
-use crate::model::{Severity, sentence};
 use crate::ops::OperationEvent;
 use crate::ops::journal::OperationOutcome;
 use crate::ops::journal::operation::Operation;
 use crate::ops::plan::PlanRequest;
+use crate::recording::RecordingEntry;
 
 /// The user may have gone on with something else after this time.
 const MIN_NOTIFIED: SignedDuration = SignedDuration::from_secs(10);
 
-/// The engine has started the plan. An earlier request to stop still holds.
-pub(super) fn on_start(state: &mut State, operation: Operation) {
-    let changes = &mut state.shown.operations;
-    let was_stopped = std::mem::take(&mut changes.is_starting)
-        && changes.operation.as_ref().is_some_and(|starting| starting.is_stopping);
-    changes.operation = Some(Operation { is_stopping: operation.is_stopping || was_stopped, ..operation });
-    changes.follow_up = OperationFollowUp::default();
-}
-
 pub(super) fn on_refusal(state: &mut State, reason: String) {
-    if std::mem::take(&mut state.shown.operations.is_starting) {
-        state.shown.operations.operation = None;
+    if state.shown.operations.is_starting {
         state.pending.quit_when_done = false;
         if matches!(state.overlay, Some(Overlay::ConfirmQuit)) {
             state.overlay = None;
         }
     }
-    state.shown.add_event(Severity::Warning, EventKind::Operation, format!("refused: {reason}"));
+    state.apply(RecordingEntry::Refused(reason.clone()));
     state.show_error(reason);
 }
 
@@ -81,43 +70,29 @@ pub(super) fn on_quit_key(state: &mut State, key: Key) {
 }
 
 pub(super) fn on_event(state: &mut State, event: OperationEvent) {
-    let hashes = event.hashes().cloned();
     let has_ended = matches!(event, OperationEvent::Ended(_));
-    let Some(operation) = &mut state.shown.operations.operation else { return };
-    operation.apply(event, state.shown.data_time);
-    if let Some(comparison) = hashes {
-        return view::on_hash_check(state, comparison);
-    }
+    state.apply(RecordingEntry::Operation(event));
     if !has_ended {
         return;
     }
-    let Some((end, _)) = operation.end.clone() else { return };
-    let line = sentence!("{}: {}", &operation.plan.title, end.describe())
-        .with_short_names(state.shown.diagnosis.evidence())
-        .to_string();
-    let loss = operation.held_snapshot().map(|held| held.loss);
+    let Some(operation @ Operation { end: Some((end, _)), .. }) = &state.shown.operations.operation else {
+        return;
+    };
+    let line = describe_end(operation, end, state.shown.evidence());
     let took = state.shown.data_time.duration_since(operation.started_at());
-    let is_hash_check = operation.plan.request == PlanRequest::HashCheck;
-    if operation.plan.steps.iter().any(|step| step.action.changes_cluster()) {
-        // Keys or revisions may be gone.
-        state.shown.keys.sizes = None;
-    }
+    // Each other end is announced. The header has the result, and a hash check has its own message.
+    let needs_message = *end == OperationOutcome::Done
+        && operation.held_snapshot().is_none()
+        && operation.plan.request != PlanRequest::HashCheck
+        && !state.toasts.is_result_visible;
     follow_up::on_end(state);
     // The reply may say that the operation runs or stops.
     state.toasts.remove_reply();
     if state.display.notifies && took > MIN_NOTIFIED {
         state.effects.push(Effect::Notify(line.clone()));
     }
-    if end != OperationOutcome::Done {
-        state.announce(end.severity(), EventKind::Operation, line);
-    } else if let Some(loss) = loss {
-        state.shown.add_event(Severity::Note, EventKind::Operation, line);
-        state.announce(Severity::Warning, EventKind::Operation, format!("a snapshot is held: {loss}"));
-    } else if is_hash_check || state.toasts.is_result_visible {
-        // The header has the result, and a hash check has its own message. Both say more than "done".
-        state.shown.add_event(Severity::Note, EventKind::Operation, line);
-    } else {
-        state.announce(Severity::Note, EventKind::Operation, line);
+    if needs_message {
+        state.show_message(line);
     }
     if state.pending.quit_when_done {
         state.effects.push(Effect::Quit);

@@ -3,6 +3,7 @@
 
 use super::fleet;
 use crate::dashboard::state::message::{PastObservation, PrometheusEvent};
+use crate::dashboard::state::observation::MAX_EVENTS;
 use crate::dashboard::state::panes::fleet::PrometheusStatus;
 use crate::dashboard::state::{DashboardMode, Effect, State};
 use crate::diagnose::Notice;
@@ -10,7 +11,7 @@ use crate::model::Severity;
 use crate::model::cluster::event::EventKind;
 
 /// The other half of the timeline is for live events.
-const MAX_PAST_EVENTS: usize = super::view::MAX_EVENTS / 2;
+const MAX_PAST_EVENTS: usize = MAX_EVENTS / 2;
 
 pub(super) fn on_event(state: &mut State, event: PrometheusEvent) {
     match event {

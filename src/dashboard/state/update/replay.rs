@@ -5,11 +5,10 @@ use std::mem::{replace, swap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
-use jiff::{SignedDuration, Timestamp};
 
-use super::view;
 use crate::dashboard::state::dashboard_state::{DisplayStyle, SessionInfo};
 use crate::dashboard::state::message::{RecordingEvent, SnapshotTask};
 use crate::dashboard::state::panes::replay::{Replay, ReplayMarker};
@@ -23,8 +22,6 @@ use crate::ops::journal::history::OperationHistory;
 use crate::recording::playback::SeekTarget;
 use crate::recording::{Cursor, Playback, Recording, RecordingEntry, RecordingMeta, UserAction, recent};
 
-/// A smaller difference between the wall clock and the monotonic clock is not a clock that was set.
-pub(crate) const MIN_CLOCK_JUMP: SignedDuration = SignedDuration::from_secs(2);
 const SHORT_STEP: Duration = Duration::from_secs(10);
 const LONG_STEP: Duration = Duration::from_secs(60);
 
@@ -36,14 +33,7 @@ pub fn new_state(
     style: DisplayStyle,
     keymap: Keymap,
 ) -> State {
-    let session = SessionInfo {
-        name: meta.name.clone(),
-        endpoints: meta.endpoints.clone(),
-        origin: meta.origin.clone(),
-        read_only: meta.read_only.clone(),
-        lab: meta.lab,
-        ..SessionInfo::default()
-    };
+    let session = SessionInfo::of_recording(meta);
     let mut state =
         State::new(Arc::new(ClusterEvidence::empty(from)), session, style, keymap, meta.interval());
     apply_settings(&mut state, meta, notices);
@@ -204,31 +194,6 @@ pub(super) fn show_time_or_explain(state: &mut State, at: Timestamp) -> bool {
 pub(super) fn set_time(state: &mut State, clock: Timestamp) {
     state.shown.data_time = clock.checked_add(state.shown.clock_ahead).unwrap_or(clock);
     state.shown.display_time = state.shown.data_time;
-}
-
-/// Sets the time for the next entry of a recording.
-pub(super) fn before_entry(state: &mut State, clock: Timestamp, entry: &RecordingEntry) {
-    state.shown.data_time = clock.checked_add(state.shown.clock_ahead).unwrap_or(clock);
-    if let RecordingEntry::View(view) = entry {
-        // A view has the host's time, and its record has a time that never jumps.
-        let by = view.at.duration_since(state.shown.data_time);
-        if by.abs() >= MIN_CLOCK_JUMP {
-            state.shown.data_time = view.at;
-            view::on_clock_set(state, by);
-        }
-    }
-}
-
-pub(super) fn apply_action(state: &mut State, action: UserAction) {
-    match action {
-        UserAction::Stop => {
-            if let Some(operation) = &mut state.shown.operations.operation {
-                operation.is_stopping = true;
-            }
-        }
-        UserAction::Verify(path) => state.shown.snapshots.verifying = Some((path, state.shown.data_time)),
-        UserAction::PollInterval(ms) => state.shown.interval = Duration::from_millis(ms),
-    }
 }
 
 /// Returns the entry for an effect that a viewer of the recording should see.

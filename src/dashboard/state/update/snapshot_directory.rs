@@ -3,12 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use crate::dashboard::state::message::{ContentsResult, SnapshotTask};
-use crate::dashboard::state::observation::snapshot_directory::{VerifyResult, name_of};
+use crate::dashboard::state::observation::snapshot_directory::name_of;
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::overlay::confirmation::DialogResult;
 use crate::dashboard::state::overlay::prune::PruneDialog;
 use crate::dashboard::state::{Effect, Key, Screen, State};
 use crate::ops::confirmation_name;
+use crate::recording::RecordingEntry;
 
 pub(super) fn open(state: &mut State) {
     let Some(path) = state.selected_snapshot().map(|s| s.path.clone()) else { return };
@@ -85,17 +86,12 @@ pub(super) fn on_contents(state: &mut State, path: &Path, found: ContentsResult)
 }
 
 pub(super) fn on_verified(state: &mut State, path: PathBuf, damages: Vec<String>) {
-    state.shown.snapshots.verifying = None;
     let name = name_of(&path);
     match damages.first() {
         None => state.show_message(format!("{name} is valid: every byte was verified")),
         Some(first) => state.show_error(format!("{name} is damaged: {first}")),
     }
-    if let Some(saved) = state.shown.snapshots.saved().iter().find(|s| s.path == path) {
-        let result =
-            VerifyResult { at: state.shown.data_time, size: saved.size, stamp: saved.stamp, damages };
-        state.shown.snapshots.verify_results.insert(path, result);
-    }
+    state.apply(RecordingEntry::Verified(path, damages));
     // The metadata file contains the result now.
     state.effects.push(Effect::Snapshots(SnapshotTask::List));
 }

@@ -256,7 +256,9 @@ fn key_after_a_deletion_keeps_no_revision_only_while_the_screen_says_so() {
     advise(&mut below_finding, Action::ShowLog, Severity::Critical);
     let mut closed = start.clone();
     press(&mut closed, "esc");
-    for (mut s, keeps_none) in vec![(start, true), (below_finding, false), (closed, false)] {
+    for (mut s, keeps_none) in
+        [(Box::new(start), true), (below_finding.into(), false), (closed.into(), false)]
+    {
         let shown = text(&mut s, 160, 40);
         assert_eq!(shown.contains("c compact (keep 0)"), keeps_none, "{shown}");
         press(&mut s, "c");

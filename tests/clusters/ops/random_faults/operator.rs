@@ -66,7 +66,7 @@ fn command(site: &mut Site, step: Step, file: &str) -> String {
     match step.operation {
         Operation::Compact => "compact --keep=0 --yes".into(),
         Operation::Defragment => {
-            let flag = step.move_leader().map(|value| format!(" --move-leader={value}")).unwrap_or_default();
+            let flag = step.move_leader().map_or_default(|value| format!(" --move-leader={value}"));
             format!("defrag{flag} --wait=0s --yes")
         }
         Operation::MoveLeader => format!("move-leader {name} --yes"),

@@ -61,7 +61,8 @@ fn verdict_after(s: &mut State, evidence: ClusterEvidence) -> VerdictKind {
 fn members_that_are_busy_with_an_operation_raise_no_alarm() {
     use MemberState::{Hung, Ok};
     for states in [[Ok, Hung, Ok], [Hung; 3]] {
-        for mut s in vec![running(&COMPACT), running(&PlanRequest::HashCheck), second_dashboard()] {
+        for start in [|| running(&COMPACT), || running(&PlanRequest::HashCheck), second_dashboard] {
+            let mut s = start();
             assert_eq!(verdict_after(&mut s, view_at(5, states)), VerdictKind::Healthy);
             assert_eq!(verdict_after(&mut s, view_at(6, [Ok; 3])), VerdictKind::Healthy);
             assert!(s.shown.events.iter().all(|e| e.severity == Severity::Note), "{:#?}", s.shown.events);
