@@ -350,10 +350,10 @@ fn lab_without_a_lesson_offers_faults_repairs_and_diagrams() {
     p.wait("The worker sends keep-alives");
     p.wait("lab/a, lab/b");
     choose(&mut p, &["diagrams", "the Raft log"]);
-    println!(
-        "{}",
-        p.wait_until("the log", |screen| screen.contains("╭ Raft log") && screen.contains("pgdn"))
-    );
+    p.wait("╭ Raft log");
+    // With 24 rows, the leases can fit below a short election, and then need no page.
+    p.resize(80, 16);
+    p.wait_until("the key for the leases", |screen| screen.contains("╭ Raft log") && screen.contains("pgdn"));
     p.keys("\x1b[6~");
     p.wait_until("the leases", |screen| screen.contains("pgup back") && screen.contains("lab/a, lab/b"));
     let directories = directories(p.pid());
