@@ -1,6 +1,6 @@
 //! The diagnosis of etcdtop: the data of a cluster, the advice for it, and its findings and verdict.
 //!
-//! It has no runtime, and uses no network and no file. Start with [`diagnose::Diagnoser`].
+//! This crate does no I/O. Start with [`diagnose::Diagnoser`].
 //! This library serves only etcdtop. Its interface can change in any release.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]

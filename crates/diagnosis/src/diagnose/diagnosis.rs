@@ -68,7 +68,7 @@ impl Diagnosis {
         }
     }
 
-    /// Returns the members as they are shown. For example, one that etcdtop defragments is not hung.
+    /// Returns the evidence with corrected states. For example, a member is not hung while etcdtop defragments it.
     pub const fn evidence(&self) -> &Arc<ClusterEvidence> {
         &self.evidence
     }

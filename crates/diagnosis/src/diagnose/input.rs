@@ -34,7 +34,7 @@ pub enum Purpose {
     /// as missing. Only the first evidence is added to the history.
     #[default]
     Check,
-    /// A check about all polls: an unplanned problem that has ended is a warning.
+    /// Like `Check`, but for the whole observation: an unplanned problem that has ended is a warning.
     Report,
     /// The next poll of a series. A finding appears as its [`Onset`](super::Onset) says.
     Follow,

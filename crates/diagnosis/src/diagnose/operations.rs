@@ -30,7 +30,7 @@ pub struct OperationEvidence {
     pub past_defragmentations: Vec<Defragmentation>,
     /// The saves of the last hour. etcd counts their bytes as reads of a client.
     pub past_saves: Vec<TimeSpan>,
-    /// The operations of the last hour, except those of this process.
+    /// The starts of the last hour in the journal, and that of an operation in another process.
     pub starts: Vec<OperationStart>,
     /// The end of the last successful recovery from NOSPACE.
     pub recovered_at: Option<Timestamp>,

@@ -99,7 +99,7 @@ impl Diagnoser {
     }
 }
 
-/// Only a test can make or edit a diagnosis.
+/// Only a test can edit a diagnosis.
 impl Diagnosis {
     pub fn example(evidence: ClusterEvidence, verdict: Verdict, findings: Vec<Finding>) -> Self {
         Self { findings, ..Self::without_findings(Arc::new(evidence), verdict) }

@@ -147,7 +147,7 @@ impl<'k> DiagnosisReport<'k> {
         self.diagnosis.findings()
     }
 
-    /// The query for a fleet has too few metrics for a list of signals.
+    /// The report of a cluster from Prometheus lists no signals.
     pub(super) fn signals(&self) -> &[Reading] {
         if self.evidence().is_from_prometheus { &[] } else { self.diagnosis.signals() }
     }

@@ -80,7 +80,7 @@ pub(super) fn on_event(state: &mut State, event: OperationEvent) {
     };
     let line = describe_end(operation, end, state.shown.evidence());
     let took = state.shown.data_time.duration_since(operation.started_at());
-    // Each other end is announced. The header has the result, and a hash check has its own message.
+    // A failure, a held snapshot and a hash check have their own messages. The header may show the result.
     let needs_message = *end == OperationOutcome::Done
         && operation.held_snapshot().is_none()
         && operation.plan.request != PlanRequest::HashCheck

@@ -244,6 +244,7 @@ mod tests {
             (MemberState::Ok, 3, true),
         ] {
             let (mut before, mut after) = (healthy(3), healthy(3));
+            before.leader = None;
             before.term = Some(Term(3));
             after.leader = after.members[2].id;
             after.term = Some(Term(term));

@@ -42,6 +42,8 @@ pub struct WatchedEvents {
     pub leader_change: Option<LeaderChange>,
     /// The last known leader.
     leader: Option<(MemberId, Option<Term>)>,
+    /// The term of the view before. It stands in while no leader has been known.
+    last_term: Option<Term>,
     /// `None` before the first view.
     leadership: Option<Leadership>,
     /// No member has named another leader before this time.
@@ -90,11 +92,12 @@ impl WatchedEvents {
             None => self.add_missing_leader(view),
         };
         self.leader_known_at = Some(view.polled_since());
+        self.last_term = view.term;
     }
 
     /// The same leader in a higher term has won an election too.
     fn add_leader(&mut self, view: &ClusterView, leader: MemberId) -> Option<LeaderChange> {
-        if has_former_leader(view, self.leader.and_then(|(_, term)| term)) {
+        if has_former_leader(view, self.leader.map_or(self.last_term, |(_, term)| term)) {
             return None;
         }
         let election = match self.leader.replace((leader, view.term)) {
@@ -168,6 +171,7 @@ impl WatchedEvents {
             kind => kind != OPEN_OUTAGE && entry.time.latest < at,
         });
         self.leader = None;
+        self.last_term = None;
         self.leadership = None;
     }
 }

@@ -55,7 +55,7 @@ pub enum EventKind {
     Member,
     /// The process of a member has started.
     Start,
-    /// It has ended with an error.
+    /// The process of a member has exited with an error.
     Exit,
     /// A member was added or removed, or changed its name or version.
     Membership,

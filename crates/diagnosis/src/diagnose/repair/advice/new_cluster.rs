@@ -1,6 +1,6 @@
 //! The steps that make a new cluster from one copy of the data.
 //!
-//! They have three parts: look for a newer copy, stop all members, and use the data. If several copies fit,
+//! The order is: look for a newer copy, stop all members, and use the data. If several copies fit,
 //! the operator chooses. After a look at the data of other members, a step leads to the recovery on the host
 //! with the best copy.
 
