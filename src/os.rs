@@ -18,6 +18,7 @@ pub mod programs;
 pub mod runner;
 pub mod signals;
 pub mod stored;
+pub mod task;
 pub mod traffic;
 
 use std::time::Duration;

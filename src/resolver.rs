@@ -19,6 +19,7 @@ use hickory_resolver::{Hosts, TokioResolver};
 use tokio::time::{sleep, timeout};
 
 use crate::os::files;
+use crate::os::task::spawn_blocking;
 
 /// etcdtop waits this long before it also asks the next name server, because the first one may know internal
 /// names. The answer of the second server must still arrive within the default `--dial-timeout` of 2 s.
@@ -44,7 +45,7 @@ pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         return Ok(vec![SocketAddr::new(address, port)]);
     }
     let host = host.to_owned();
-    tokio::task::spawn_blocking(move || resolve_blocking(&host, port)).await?
+    spawn_blocking(move || resolve_blocking(&host, port)).await?
 }
 
 /// Reads the files again for each lookup, because the user can correct them while the dashboard is open.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use color_eyre::Result;
-use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::connect::{first_poll, print_endpoint_hint, read_journal};
@@ -18,6 +17,7 @@ use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView};
 use crate::ops::journal::evidence::operation_evidence;
 use crate::ops::journal::history::OperationHistory;
 use crate::ops::journal::other_operation::{LockStatus, OtherOperation, read_lock};
+use crate::os::task::{TaskGroup, spawn, spawn_blocking};
 use crate::poll::{ClusterPoller, PollHandle, PollOptions};
 
 /// A short command waits this long for the files of this host. A db that must be verified can take minutes.
@@ -42,10 +42,10 @@ pub struct Collector {
     operation_evidence: OperationEvidence,
     /// Why the files of this host were not read.
     host_failure: Option<&'static str>,
-    client_task: Option<JoinSet<()>>,
+    client_task: Option<TaskGroup>,
     is_usage_wanted: bool,
-    usage_task: Option<JoinSet<()>>,
-    lease_path_task: Option<JoinSet<()>>,
+    usage_task: Option<TaskGroup>,
+    lease_path_task: Option<TaskGroup>,
 }
 
 impl Collector {
@@ -162,8 +162,7 @@ impl Collector {
     /// Reads the operations of etcdtop, and this host. After `limit`, the host is read on in the background.
     pub async fn read_sources(&mut self, reach: Reach, limit: Duration) {
         let reads_host = reach == Reach::ClusterAndHost;
-        let host =
-            reads_host.then(|| tokio::spawn(read_host(self.poll.handle(), Arc::clone(&self.evidence))));
+        let host = reads_host.then(|| spawn(read_host(self.poll.handle(), Arc::clone(&self.evidence))));
         let started_at = Instant::now();
         self.read_operations().await;
         if let Some(host) = host {

@@ -21,7 +21,6 @@ use std::time::Duration;
 
 use color_eyre::Result;
 use jiff::Timestamp;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
 use self::prepare::ConfirmedRun;
@@ -41,6 +40,7 @@ use crate::ops::outcome::OperationOutcome;
 use crate::ops::plan::PlanRequest;
 use crate::ops::plan::conditions::Refusal;
 use crate::os::signals::Signals;
+use crate::os::task::spawn_blocking;
 use crate::poll::ClusterPoller;
 use args::PlanCommand;
 use command_run::{CommandRun, NotStarted};

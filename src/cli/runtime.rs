@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use color_eyre::Result;
+use futures_util::FutureExt;
 use tokio::time::{Instant, sleep_until};
 
 use crate::os::signals::{Signal, Signals, stop_job};
@@ -21,7 +22,8 @@ pub fn run_async<T>(command: impl Future<Output = Result<T>>) -> Result<T> {
 pub fn run_with_workers<T>(workers: usize, command: impl Future<Output = Result<T>>) -> Result<T> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime = builder.worker_threads(workers).enable_all().build()?;
-    let outcome = runtime.block_on(command);
+    // Without the box, the runtime is compiled again for each command.
+    let outcome = runtime.block_on(command.boxed_local());
     // A DNS query or a disk that hangs must not delay the exit.
     runtime.shutdown_background();
     outcome

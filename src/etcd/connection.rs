@@ -26,8 +26,8 @@ use crate::model::keys::record::StoredKey;
 use crate::model::member::PeerCertificate;
 use crate::model::membership::MemberList;
 use crate::model::{
-    Bytes, ClusterId, Endpoint, KeyRecord, ListedMember, MemberId, MemberStatus, RaftIndex, Revision, Term,
-    UntrustedText,
+    Bytes, ClusterId, Endpoint, KeyRecord, ListedMember, MemberId, MemberStatus, Order, RaftIndex, Revision,
+    Term, UntrustedText,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -279,7 +279,7 @@ impl Connection {
             self.call(limit, || async { self.client.kv().get(prefix, Some(first.clone())).await }).await?;
         let cluster = keys.header().map_or(ClusterId(0), |h| ClusterId(h.cluster_id()));
         let mut oldest_first: Vec<_> = keys.kvs().iter().filter(|kv| kv.lease() == 0).collect();
-        oldest_first.sort_by_key(|kv| kv.mod_revision());
+        oldest_first.order_by_key(|kv| kv.mod_revision());
         for key in oldest_first {
             let options = marked_read().with_serializable();
             let found = self

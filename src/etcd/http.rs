@@ -13,6 +13,7 @@ use super::connection::authority;
 use super::error::EtcdError;
 use super::stream::{Dialer, Protocol};
 use crate::model::{ClusterId, Endpoint};
+use crate::os::task::spawn;
 
 /// A real `/metrics` response has about 170 KiB.
 pub(crate) const MAX_BODY: usize = 8 << 20;
@@ -73,7 +74,7 @@ impl HttpConnection {
             let handshake = Builder::new().max_buf_size(READ_BUFFER).handshake(TokioIo::new(stream));
             let (sender, connection) = handshake.await.map_err(connection_lost)?;
             // The task ends when the sender is dropped or the server closes the connection.
-            tokio::spawn(connection);
+            spawn(connection);
             sender
         };
         let request = Request::get(path)

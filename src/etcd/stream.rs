@@ -11,7 +11,6 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
 
@@ -26,6 +25,7 @@ use crate::model::Endpoint;
 use crate::model::endpoint::{Address, Transport};
 use crate::model::member::PeerCertificate;
 use crate::os::IS_LINUX;
+use crate::os::task::spawn_blocking;
 use crate::resolver::resolve;
 
 /// A dialer connects to the members of one cluster. It is cheap to clone.

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use jiff::Timestamp;
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 
 use super::kept_writes::kept_writes;
 use super::reader::{KeysError, MemberReader};
@@ -16,6 +15,7 @@ use crate::model::keys::{KeyGroup, KeySizes, WriteReport};
 use crate::model::text::printable;
 use crate::ops::Progress;
 use crate::ops::operations::snapshot::stream::download;
+use crate::os::task::spawn_blocking;
 use crate::snapshot::{Damage, Snapshot, inspect_groups};
 
 /// Stops the threads that read the snapshot.

@@ -8,8 +8,8 @@ use itertools::Itertools;
 
 use crate::config::{Settings, snapshot_dir};
 use crate::host::{HostFiles, etcd_devices};
-use crate::model::Bytes;
 use crate::model::text::{printable, shell_quoted};
+use crate::model::{Bytes, Order};
 use crate::os::mounts;
 use crate::snapshot::{DirectoryError, create_file_on_disk};
 
@@ -50,7 +50,7 @@ impl TempDirectories {
                 etcd_devices(&HostFiles::this()),
             ),
         };
-        directories.sort_by_key(|directory| is_on_device(directory, &etcd_devices));
+        directories.order_by_key(|directory| is_on_device(directory, &etcd_devices));
         let mut problems = Vec::new();
         for directory in directories {
             match create_file_on_disk(directory, size, "the snapshot") {

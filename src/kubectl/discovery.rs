@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::command::run_json;
 use super::error::{KubectlError, PluginError};
+use crate::model::Order;
 use crate::model::endpoint::DEFAULT_CLIENT_PORT;
 use crate::model::host::liveness::LivenessProbe;
 use crate::model::host::pods::{EtcdPod, KubeContext, PodCluster};
@@ -117,7 +118,7 @@ fn select_cluster(
     pods: &[Value],
 ) -> Result<PodCluster, PluginError> {
     let mut members: Vec<_> = pods.iter().filter(|pod| is_member(pod, selector)).collect();
-    members.sort_by_key(|pod| text(&pod["metadata"]["name"]));
+    members.order_by_key(|pod| text(&pod["metadata"]["name"]));
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for pod in &members {
         groups.entry(group_of(pod)).or_default().push(*pod);

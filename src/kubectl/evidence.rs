@@ -10,8 +10,8 @@ use serde_json::Value;
 use super::command::{check_output, output};
 use super::discovery::{items, main_container, text};
 use super::error::KubectlError;
-use crate::model::UntrustedText;
 use crate::model::host::pods::{ContainerExit, KubeContext, PodReport, PodState};
+use crate::model::{Ordered, UntrustedText};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// In a crash loop, a container that is younger than this may not have failed yet.
@@ -155,7 +155,7 @@ async fn read_events(context: &KubeContext, pod: &Value) -> Result<Vec<Untrusted
     let selector = format!("--field-selector=type=Warning,involvedObject.uid={uid}");
     let list = call(context, &["get", "events", &selector, "--output=json"]).await?;
     let list: Value = serde_json::from_str(&list).unwrap_or_default();
-    let events = items(&list["items"]).iter().sorted_by_key(|event| text(&event["lastTimestamp"])).rev();
+    let events = items(&list["items"]).iter().ordered_by_key(|event| text(&event["lastTimestamp"])).rev();
     Ok(events.unique_by(|event| text(&event["reason"])).take(MAX_EVENTS).map(reason_and_message).collect())
 }
 

@@ -19,6 +19,7 @@ use tokio::time::timeout;
 use super::command::{check_output, in_shell, output, parse_failure};
 use super::error::KubectlError;
 use crate::model::host::pods::KubeContext;
+use crate::os::task::spawn;
 
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -74,7 +75,7 @@ async fn start(context: &KubeContext, pod: &str, port: u16) -> Result<ForwardedS
     let (Some(stdout), Some(stderr)) = (shell.stdout.take(), shell.stderr.take()) else {
         return Err(io::Error::from(io::ErrorKind::BrokenPipe).into());
     };
-    let stderr = tokio::spawn(read_to_end(stderr));
+    let stderr = spawn(read_to_end(stderr));
     let exit_reason = async { parse_failure(&stderr.await.unwrap_or_default()) };
 
     let mut lines = BufReader::new(stdout).lines();
@@ -86,7 +87,7 @@ async fn start(context: &KubeContext, pod: &str, port: u16) -> Result<ForwardedS
         }
     };
     // kubectl prints a line for each connection. A closed pipe would end it.
-    tokio::spawn(read_to_end(lines.into_inner()));
+    spawn(read_to_end(lines.into_inner()));
     let Ok(socket) = TcpStream::connect((Ipv4Addr::LOCALHOST, local_port)).await else {
         return Err(exit_reason.await);
     };

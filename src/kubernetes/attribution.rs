@@ -15,8 +15,8 @@ use super::limited_json::read_json;
 use super::manifest::items;
 use super::metadata::{DecodedValue, FieldManager, decode};
 use super::object::decode_object;
-use crate::model::UntrustedText;
 use crate::model::keys::MAX_CANDIDATES;
+use crate::model::{Ordered, UntrustedText};
 
 /// The API server makes these entries by itself, during the write of any client.
 const SERVER_ENTRIES: [&str; 2] = ["before-first-apply", "ancient-changes"];
@@ -58,7 +58,7 @@ pub fn attribute_write(previous: PreviousValue<'_>, value: &[u8]) -> Attribution
     };
     proven_writer(previous, value, &after).unwrap_or_else(|| {
         // An entry without a time can be the newest one.
-        let entries = after.iter().filter(|m| is_client(m)).sorted_by_key(|m| m.time.is_some());
+        let entries = after.iter().filter(|m| is_client(m)).ordered_by_key(|m| m.time.is_some());
         Attribution::Candidates(entries.map(|m| &m.name).unique().take(MAX_CANDIDATES).cloned().collect())
     })
 }

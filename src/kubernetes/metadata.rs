@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
 use super::envelope::{Envelope, read_time, select_fields};
-use crate::model::UntrustedText;
+use crate::model::{Order, UntrustedText};
 use crate::protobuf::{WireValue, fields};
 
 /// Longer texts are cut to this many bytes. The longest valid ones are names (253) and finalizers (317).
@@ -73,7 +73,7 @@ pub fn decode(value: &[u8]) -> DecodedValue {
     }
     let object = if value.starts_with(b"{") { from_json(value) } else { from_protobuf(value) };
     let Some(mut object) = object else { return DecodedValue::Unknown };
-    object.managers.sort_by(|a, b| (b.time, &a.name).cmp(&(a.time, &b.name)));
+    object.managers.order_by(|a, b| (b.time, &a.name).cmp(&(a.time, &b.name)));
     DecodedValue::Object(Box::new(object))
 }
 

@@ -15,7 +15,6 @@ use std::time::Duration;
 use futures_util::future::{join_all, join3};
 use jiff::Timestamp;
 use tokio::sync::watch;
-use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep};
 
 use super::actions::{
@@ -32,6 +31,7 @@ use crate::etcd::lab_client::{Consistency, LIMIT, LabWatch, LabWatchEvent};
 use crate::etcd::{Connection, EtcdError, LeaseId};
 use crate::model::Revision;
 use crate::model::keys::leases::LeaseView;
+use crate::os::task::{TaskGroup, spawn_blocking};
 use crate::sandbox::Sandbox;
 use crate::snapshot::{PageMapSlot, Snapshot, compact_revision, inspect};
 use member::{DiagramSender, INTERVAL, ObservedMember, ObservedMembers, find_leader};
@@ -46,7 +46,7 @@ pub(super) struct LabDiagrams {
     members: watch::Sender<Vec<ObservedMember>>,
     slots: SlotAssignment,
     diagram: DiagramSender,
-    task: JoinSet<()>,
+    task: TaskGroup,
     tracer: WriteTracer,
     traced_puts: u32,
     sales: txn::PendingSales,
@@ -61,7 +61,7 @@ impl LabDiagrams {
             slots,
             tracer: WriteTracer::new(diagram.clone()),
             diagram,
-            task: JoinSet::new(),
+            task: TaskGroup::default(),
             traced_puts: 0,
             sales: txn::PendingSales::default(),
         }
@@ -116,13 +116,13 @@ impl LabDiagrams {
         let [a, b, c] =
             [MemberSlot::A, MemberSlot::B, MemberSlot::C].map(|s| all.borrow()[self.slots.index(s)].clone());
         match kind {
-            DiagramKind::Write => _ = self.task.spawn(self.tracer.clone().observe(all)),
-            DiagramKind::Txn => _ = self.task.spawn(txn::observe_stock(all, diagram, self.sales.clone())),
-            DiagramKind::Reads => _ = self.task.spawn(observe_reads([a, c], diagram)),
-            DiagramKind::History => _ = self.task.spawn(observe_history(a, diagram)),
-            DiagramKind::Leases => _ = self.task.spawn(observe_leases(all, diagram)),
-            DiagramKind::Logs => _ = self.task.spawn(raft_log::observe_logs(all, diagram)),
-            DiagramKind::Pages => _ = self.task.spawn(observe_pages(b, diagram)),
+            DiagramKind::Write => self.task.spawn(self.tracer.clone().observe(all)),
+            DiagramKind::Txn => self.task.spawn(txn::observe_stock(all, diagram, self.sales.clone())),
+            DiagramKind::Reads => self.task.spawn(observe_reads([a, c], diagram)),
+            DiagramKind::History => self.task.spawn(observe_history(a, diagram)),
+            DiagramKind::Leases => self.task.spawn(observe_leases(all, diagram)),
+            DiagramKind::Logs => self.task.spawn(raft_log::observe_logs(all, diagram)),
+            DiagramKind::Pages => self.task.spawn(observe_pages(b, diagram)),
         }
     }
 

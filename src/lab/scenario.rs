@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use super::actions::{InjectedFault, LabAction, MemberSlot, SlotAssignment};
 use super::observations::{GoalContext, GoalResult};
 use super::texts::ScenarioTexts;
-use crate::model::Bytes;
+use crate::model::{Bytes, Order};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProxyMode {
@@ -144,7 +144,7 @@ impl Scenario {
     /// away.
     pub fn actions(&self, slots: &SlotAssignment) -> Vec<LabAction> {
         let mut members = [MemberSlot::A, MemberSlot::B, MemberSlot::C][..self.cluster.members].to_vec();
-        members.sort_by_key(|slot| slots.index(*slot));
+        members.order_by_key(|slot| slots.index(*slot));
         let mut actions = Vec::new();
         for offer in self.offers {
             match *offer {

@@ -10,7 +10,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use jiff::Timestamp;
 use tokio::sync::{Notify, mpsc, watch};
-use tokio::task::{JoinSet, spawn_blocking};
 
 use super::actions::{DiagramKind, InjectedFault, LabAction, SlotAssignment};
 use super::clients::write_probe::WriteProbeStates;
@@ -23,6 +22,7 @@ use super::view::diagram::Diagram;
 use super::view::{ActionChoice, CoachView, WatcherView};
 use crate::etcd::ConnectionOptions;
 use crate::model::{ClusterEvidence, Endpoint};
+use crate::os::task::{TaskGroup, spawn_blocking};
 use crate::sandbox::SandboxError;
 use host_observer::HostObserver;
 
@@ -73,7 +73,7 @@ pub struct LabSession {
     pub coach: watch::Receiver<CoachView>,
     pub progress: watch::Receiver<SessionProgress>,
     commands: mpsc::UnboundedSender<SessionMessage>,
-    tasks: JoinSet<()>,
+    tasks: TaskGroup,
     needs_restart: AtomicBool,
     internals_opened: Arc<Notify>,
 }
@@ -134,7 +134,7 @@ impl LabSession {
             coach: coach_views,
             progress: progress_updates,
             commands: commands.clone(),
-            tasks: JoinSet::new(),
+            tasks: TaskGroup::default(),
             needs_restart: AtomicBool::new(false),
         };
         let tasks =

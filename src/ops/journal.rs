@@ -21,7 +21,6 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use thiserror::Error;
-use tokio::task::spawn_blocking;
 
 use self::format::JournalHeader;
 use self::host::{lock_holder, lock_of, path_of, snapshot_lock_of, try_lock};
@@ -30,6 +29,7 @@ use super::table::StepKind;
 use crate::host::host_name;
 use crate::model::ClusterId;
 use crate::model::text::{printable_json, without_credentials};
+use crate::os::task::spawn_blocking;
 use crate::os::{PathRule, files};
 use crate::poll::memory::remember_snapshot_directory;
 

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use thiserror::Error;
 use tokio::sync::{Mutex, watch};
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::plan::PlanId;
@@ -19,7 +18,8 @@ use crate::advice::change::Change;
 use crate::advice::next_step::NextStep;
 use crate::etcd::lease::LOCK_TIMEOUT;
 use crate::etcd::{Connection, Dialer, EtcdError, LeaseId, LockResult, Permit};
-use crate::model::{ClusterEvidence, ConnectionFlags, MemberState, MemberView, Revision, Sentence};
+use crate::model::{ClusterEvidence, ConnectionFlags, MemberState, MemberView, Order, Revision, Sentence};
+use crate::os::task::TaskGroup;
 use crate::os::time_since_boot;
 use crate::poll::PollHandle;
 use announcement::Announcement;
@@ -125,7 +125,7 @@ pub(in crate::ops) async fn read_value(
 pub(in crate::ops) fn reachable_voters(evidence: &ClusterEvidence) -> Vec<&MemberView> {
     let mut voters: Vec<_> =
         evidence.voters().filter(|m| m.state.is_healthy() && m.endpoint.is_some()).collect();
-    voters.sort_by_key(|m| {
+    voters.order_by_key(|m| {
         let is_follower = m.id != evidence.leader;
         (is_follower && !has_caught_up(evidence, m), m.state == MemberState::Slow, is_follower)
     });
@@ -144,7 +144,7 @@ pub(crate) fn voter_for_reads(evidence: &ClusterEvidence) -> Option<&MemberView>
 #[derive(Debug)]
 pub struct ClusterLock {
     state: Arc<LockState>,
-    renewal: JoinSet<()>,
+    renewal: TaskGroup,
 }
 
 #[derive(Debug)]
@@ -207,7 +207,7 @@ impl ClusterLock {
             Err(held @ LockError::Held(..)) => return Err(held),
             written => written.err(),
         };
-        let mut renewal = JoinSet::new();
+        let mut renewal = TaskGroup::default();
         let renewed = Arc::clone(&state);
         renewal.spawn(async move {
             loop {

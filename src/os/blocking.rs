@@ -4,8 +4,9 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
+
+use super::task::{BoxedResult, spawn_blocking};
 
 /// State of work that may never return. Such work holds one thread, however often it is requested.
 #[derive(Debug, Default)]
@@ -42,15 +43,21 @@ impl<S: Send + 'static> BlockingState<S> {
         work: impl FnOnce(&mut S) -> T + Send + 'static,
     ) -> Option<T> {
         let mut state = Arc::clone(&self.0).try_lock_owned().ok()?;
-        let (sender, result) = mpsc::channel();
-        let thread = thread::Builder::new().spawn(move || {
+        let work = move || -> BoxedResult {
             let value = work(&mut state);
             // The caller may ask again as soon as it has the value.
             drop(state);
-            let _ = sender.send(value);
-        });
-        thread.ok().and_then(|_| result.recv_timeout(limit).ok())
+            Box::new(value)
+        };
+        Some(*run_in_thread(limit, Box::new(work))?.downcast().ok()?)
     }
+}
+
+/// It is not generic, so that the code of threads and channels is compiled once.
+fn run_in_thread(limit: Duration, work: Box<dyn FnOnce() -> BoxedResult + Send>) -> Option<BoxedResult> {
+    let (sender, result) = mpsc::channel();
+    thread::Builder::new().spawn(move || drop(sender.send(work()))).ok()?;
+    result.recv_timeout(limit).ok()
 }
 
 /// Does the same for a single call without a state.

@@ -9,7 +9,6 @@ use futures_util::future::join_all;
 use itertools::Itertools;
 use jiff::{SignedDuration, Timestamp};
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::endpoint::task::OpenConnections;
@@ -24,6 +23,7 @@ use crate::etcd::{Connection, EtcdError};
 use crate::host::{ConsumerReader, HostFiles};
 use crate::model::{ClusterEvidence, ClusterView, Endpoint, MemberId, MemberState};
 use crate::os::blocking::BlockingState;
+use crate::os::task::TaskGroup;
 
 /// Some heartbeats of a cluster with a long election timeout.
 const MAX_MESSAGE_AGE: SignedDuration = SignedDuration::from_secs(2);
@@ -138,12 +138,12 @@ impl PollHandle {
     }
 
     /// Like [`Self::probe_role`], for a dialog. The next view has the result.
-    pub(crate) fn start_role_probe(&self) -> JoinSet<()> {
+    pub(crate) fn start_role_probe(&self) -> TaskGroup {
         let poll = self.clone();
-        JoinSet::from_iter([async move {
+        TaskGroup::of(async move {
             poll.probe_role().await;
             poll.poll_now();
-        }])
+        })
     }
 
     /// Like [`Self::read_host`], with the logs of these members, or of the pods.
@@ -211,10 +211,10 @@ impl PollHandle {
     }
 
     /// Tests the lease path of all voters and adds the results to each view, until the returned task is dropped.
-    pub fn follow_lease_path(&self) -> JoinSet<()> {
+    pub fn follow_lease_path(&self) -> TaskGroup {
         let poll = self.clone();
         let publish = move || poll.poll_now();
-        JoinSet::from_iter([self.lease_path.clone().follow(self.views.clone(), self.open.clone(), publish)])
+        TaskGroup::of(self.lease_path.clone().follow(self.views.clone(), self.open.clone(), publish))
     }
 
     /// Waits for the first result of [`Self::follow_lease_path`], and adds the newest one to `evidence`.
@@ -224,8 +224,8 @@ impl PollHandle {
     }
 
     /// Looks for new members that run as a separate cluster, until the returned task is dropped.
-    pub(crate) fn follow_new_members(&self) -> JoinSet<()> {
-        JoinSet::from_iter([self.local.clone().follow_new_members(self.views.clone())])
+    pub(crate) fn follow_new_members(&self) -> TaskGroup {
+        TaskGroup::of(self.local.clone().follow_new_members(self.views.clone()))
     }
 
     /// Returns what [`Self::follow_new_members`] has found.
@@ -234,8 +234,8 @@ impl PollHandle {
     }
 
     /// Reads the host, and compares the cluster with earlier runs, until the returned tasks are dropped.
-    pub fn follow_host(&self, demand: HostDemand) -> JoinSet<()> {
-        let mut tasks = JoinSet::new();
+    pub fn follow_host(&self, demand: HostDemand) -> TaskGroup {
+        let mut tasks = TaskGroup::default();
         tasks.spawn(self.local.clone().follow_memory(self.views.clone()));
         tasks.spawn(self.local.clone().follow_totals(self.views.clone()));
         tasks.spawn(self.local.clone().follow_peer_urls(self.views.clone(), demand));
@@ -286,9 +286,9 @@ impl PollHandle {
     /// Adds the clients of the members on this host to each view, until the returned task is dropped.
     ///
     /// [`Self::read_host`] or [`Self::follow_host`] must find their processes.
-    pub fn follow_clients(&self, interval: Duration) -> JoinSet<()> {
+    pub fn follow_clients(&self, interval: Duration) -> TaskGroup {
         let poll = self.clone();
-        JoinSet::from_iter([async move {
+        TaskGroup::of(async move {
             let readers = ClientReaders::default();
             let mut readings = poll.host.read_clients(&readers, poll.view()).await;
             poll.poll_now();
@@ -303,15 +303,15 @@ impl PollHandle {
                 readings = poll.host.read_clients(&readers, poll.view()).await;
                 reading_time = started_at.elapsed();
             }
-        }])
+        })
     }
 
     /// Adds the usage of all processes of this host to each view, until the returned task is dropped.
     ///
     /// [`Self::read_host`] or [`Self::follow_host`] must find the processes and disks of the members.
-    pub fn follow_usage(&self) -> JoinSet<()> {
+    pub fn follow_usage(&self) -> TaskGroup {
         let poll = self.clone();
-        JoinSet::from_iter([async move {
+        TaskGroup::of(async move {
             let reader = BlockingState::new(ConsumerReader::new(HostFiles::this()));
             poll.host.reader.restart_average();
             let mut _attached = poll.host.read_usage(&reader, &poll.view()).await;
@@ -324,7 +324,7 @@ impl PollHandle {
                 // A reading takes long on a large host, but also on a starved one, which needs it most.
                 pause = (started_at.elapsed() * 10).clamp(USAGE_INTERVAL, HOST_INTERVAL);
             }
-        }])
+        })
     }
 
     /// Waits at most `limit` for the first reading of [`Self::follow_usage`], and adds it to `evidence`.

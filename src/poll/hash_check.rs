@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use super::PollHandle;
 use crate::etcd::{Connection, Dialer, EtcdError};
 use crate::model::cluster::hashes::{HashCheck, MemberHash};
-use crate::model::{ClusterView, MemberId, MemberState, MemberView, Revision, Role};
+use crate::model::{ClusterView, MemberId, MemberState, MemberView, Order, Ordered, Revision, Role};
 use crate::os::activity::Activity;
 
 /// For an empty db.
@@ -48,7 +48,7 @@ pub async fn run_hash_check(
 ) -> Result<HashCheck, HashCheckError> {
     let voters = view.members.iter().filter(|m| m.is_voter() && m.id.is_some());
     let mut targets = Vec::new();
-    for m in voters.sorted_by_key(|m| m.role == Role::Leader) {
+    for m in voters.ordered_by_key(|m| m.role == Role::Leader) {
         let connection = match &m.endpoint {
             Some(endpoint) if m.state.is_responding() => match poll.connection(endpoint) {
                 Some(connection) => Ok(connection),
@@ -96,7 +96,7 @@ async fn compare_hashes(targets: &mut [HashTarget<'_>]) -> Result<(HashCheck, bo
             problem: hash.err().map(|error| error.to_string()),
         });
     }
-    answers.sort_by(|a, b| a.name.cmp(&b.name));
+    answers.order_by(|a, b| a.name.cmp(&b.name));
     was_compacted |= !answers.iter().filter_map(|a| a.compact_revision).all_equal();
     Ok((HashCheck { revision, at, answers }, was_compacted))
 }

@@ -21,7 +21,7 @@ use crate::host::{
 use crate::model::host::clients::ClientLoad;
 use crate::model::host::usage::HostUsage;
 use crate::model::host::{DiskError, HostValue, MemberHost, TIMED_OUT};
-use crate::model::{ClusterEvidence, ClusterView};
+use crate::model::{ClusterEvidence, ClusterView, Ordered};
 use crate::os::blocking::BlockingState;
 use clients::ClientMeter;
 use logs::LogPoller;
@@ -111,7 +111,7 @@ impl HostPoller {
         let data_dir = evidence.local_etcd.as_ref().and_then(|etcd| etcd.storage.data_dir.clone());
         let stopped_dir = if hosts.is_empty() { data_dir } else { None };
         let disks = hosts.into_iter().flat_map(|host| host.disk).flat_map(|disk| disk.disks);
-        let disks = disks.sorted_by(|a, b| a.number.cmp(&b.number)).dedup().collect_vec();
+        let disks = disks.ordered_by(|a, b| a.number.cmp(&b.number)).dedup().collect_vec();
         let reader = self.reader.clone();
         let usage = consumers.run(READ_TIMEOUT, move |consumers| {
             let sample = reader.read(&HostFiles::this());

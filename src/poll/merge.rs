@@ -34,7 +34,7 @@ use crate::model::keys::revisions::is_emptied;
 use crate::model::member::{SLOW_AFTER, SeparateCluster};
 use crate::model::{
     ClusterEvidence, ClusterId, ClusterView, Conflict, ConnectionFlags, Endpoint, ListedMember, MemberId,
-    MemberState, MemberView, RaftIndex, UntrustedText,
+    MemberState, MemberView, Order, Ordered, RaftIndex, UntrustedText,
 };
 use aggregate::build_cluster_view;
 use endpoint_state::{EndpointState, ReportedMembers};
@@ -294,7 +294,7 @@ impl Merger {
     /// Returns the endpoints that give the rows. Others are second addresses of the same members.
     pub(super) fn active(&self) -> BTreeSet<EndpointId> {
         // Stable: of equal endpoints, the first one wins.
-        let mut sources = self.sources.iter().sorted_by_key(|(_, s)| Reverse(s.preference())).collect_vec();
+        let mut sources = self.sources.iter().ordered_by_key(|(_, s)| Reverse(s.preference())).collect_vec();
         let mut seen = BTreeSet::new();
         sources.retain(|(_, s)| s.member().is_none_or(|member| seen.insert((member, s.is_other))));
         sources.into_iter().map(|(id, _)| *id).collect()
@@ -346,7 +346,7 @@ impl Merger {
         }
         members.extend(self.unlisted_rows(unmatched));
         self.correct_isolated(&mut members);
-        members.sort_by_cached_key(|m| (!m.listed, m.name.is_empty(), m.name.clone(), m.id));
+        members.order_by_cached_key(|m| (!m.listed, m.name.is_empty(), m.name.clone(), m.id));
         let view = build_cluster_view(members, self.cluster_id(), self.conflicts(now), now);
         ClusterView { list_refused: self.list_refusal(), ..view }
     }
@@ -393,7 +393,7 @@ impl Merger {
         if self.has_new_local_member() {
             sources.retain(|s| !(s.typed && s.row.is_down()));
         }
-        sources.sort_by_key(|s| s.member());
+        sources.order_by_key(|s| s.member());
         let by_member = sources.chunk_by(|a, b| a.member().is_some() && a.member() == b.member());
         by_member.filter_map(|sources| self.row(sources)).collect()
     }
@@ -526,7 +526,7 @@ impl Merger {
             .filter(|(_, _, status)| Some(status.cluster_id) == shown && !status.is_learner)
             .collect();
         // Stable: the endpoints that were typed come first.
-        found.sort_by_key(|(_, s, _)| s.is_other);
+        found.order_by_key(|(_, s, _)| s.is_other);
         if found.first().is_none_or(|(_, s, _)| s.is_other) {
             return Vec::new();
         }

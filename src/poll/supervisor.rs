@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use tokio::sync::{mpsc, watch};
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 use super::endpoint::report::{EndpointId, EndpointReport, PollMode, PollTriggers, ReportSender};
@@ -24,6 +24,7 @@ use super::merge::former_leader::FormerLeaderDetector;
 use super::merge::same_cluster::{ComparedEndpoint, find_others};
 use super::options::PollOptions;
 use crate::model::ClusterEvidence;
+use crate::os::task::{Task, TaskGroup, spawn};
 
 /// A tick waits at least this long for members that have not responded.
 const MIN_TICK_TIMEOUT: Duration = Duration::from_millis(60);
@@ -36,7 +37,7 @@ const COMPARE_INTERVAL: Duration = Duration::from_secs(60);
 pub struct ClusterPoller {
     handle: PollHandle,
     complete: watch::Receiver<bool>,
-    supervisor: JoinHandle<()>,
+    supervisor: Task<()>,
 }
 
 impl ClusterPoller {
@@ -85,7 +86,7 @@ impl ClusterPoller {
             compared_at: Instant::now(),
             comparison: JoinSet::new(),
         };
-        Self { handle, complete: complete_rx, supervisor: tokio::spawn(supervisor.run(commands_rx)) }
+        Self { handle, complete: complete_rx, supervisor: spawn(supervisor.run(commands_rx)) }
     }
 
     /// Only the newest view is kept.
@@ -153,7 +154,7 @@ impl Supervisor {
         let mut ticks = ticker(self.options.interval);
         let (answers_tx, mut answers) = mpsc::channel(1);
         let caller = PeerCaller::new((*self.options.local.peer_check).clone());
-        let _calls = JoinSet::from_iter([caller.run(self.views.subscribe(), answers_tx)]);
+        let _calls = TaskGroup::of(caller.run(self.views.subscribe(), answers_tx));
         loop {
             let publish_at = self.publish_at;
             tokio::select! {

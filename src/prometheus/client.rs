@@ -11,7 +11,6 @@ use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::LOCATION;
 use reqwest::redirect::Policy;
 use reqwest::{Client, RequestBuilder, StatusCode};
-use tokio::task::spawn_blocking;
 use tower::BoxError;
 use tower::util::AndThenLayer;
 
@@ -24,6 +23,7 @@ use crate::host::{SudoCaller, UntrustedServer};
 use crate::model::endpoint::without_secrets;
 use crate::model::text::{printable, shortened};
 use crate::model::units::age;
+use crate::os::task::spawn_blocking;
 use crate::resolver::resolve;
 
 /// Each query must be answered within this time.

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use crate::model::cluster::FULL_SHARE;
 use crate::model::{
     Alarm, AlarmKind, ClusterEvidence, ClusterId, ClusterView, ConnectionFlags, MemberId, MemberState,
-    MemberStatus, MemberView, MetricsSample, RaftIndex, Revision, Role, Term, UntrustedText,
+    MemberStatus, MemberView, MetricsSample, Order, RaftIndex, Revision, Role, Term, UntrustedText,
 };
 
 /// Why a member has no current metrics.
@@ -220,7 +220,7 @@ pub(super) fn cluster_view(
     for m in members.iter_mut().filter(|m| m.role == Role::Leader && m.id != leader) {
         m.role = Role::Follower;
     }
-    members.sort_by(|a, b| (a.name.is_empty(), &a.name, a.id).cmp(&(b.name.is_empty(), &b.name, b.id)));
+    members.order_by(|a, b| (a.name.is_empty(), &a.name, a.id).cmp(&(b.name.is_empty(), &b.name, b.id)));
     let responding = members.iter().filter(|m| m.state.is_responding());
     let view = ClusterView {
         at,

@@ -16,7 +16,7 @@ use super::scrape_rules::{DEFAULT_INTERVAL, has_two_processes, max_sample_age};
 use crate::etcd::metrics;
 use crate::model::text::shortened;
 use crate::model::units::time_between;
-use crate::model::{MemberId, Revision};
+use crate::model::{MemberId, Order, Revision};
 
 /// Names that [`metrics::parse`] and `read_sample` know.
 pub const METRICS: &str = "up|grpc_server_handled_total|process_(start_time_seconds|resident_memory_bytes|open_fds|max_fds|cpu_seconds_total)\
@@ -113,7 +113,7 @@ impl TargetSeries {
     pub(super) fn add(&mut self, Series { labels, mut points }: Series) -> Result<(), PrometheusError> {
         let (own, target) = labels.into_iter().partition(|(name, _)| OWN_LABELS.contains(&name.as_str()));
         let series = self.0.entry(target).or_default();
-        points.sort_by_key(|(at, _)| *at);
+        points.order_by_key(|(at, _)| *at);
         series.push(Series { labels: own, points });
         // Other programs with the labels of the cluster have `up` and `process_...` too.
         if series.len() > MAX_SERIES_OF_TARGET || self.0.len() > 50 * MAX_TARGETS {
@@ -229,7 +229,7 @@ impl Targets {
 fn member_scrapes(id: Option<MemberId>, mut targets: Vec<ScrapeRun<'_>>) -> Option<MemberScrapes> {
     let (newest, _) = targets.iter().max_by_key(|(_, scrapes)| scrapes.last().map(|s| s.at))?;
     let name = member_name(label(newest, "pod"), label(newest, "instance"));
-    targets.sort_by_key(|(_, scrapes)| std::cmp::Reverse(scrapes.len()));
+    targets.order_by_key(|(_, scrapes)| std::cmp::Reverse(scrapes.len()));
     let (scrapes, duplicates) = merge(&targets);
     Some(MemberScrapes { id, name, scrapes, duplicates })
 }
@@ -327,7 +327,7 @@ fn find_simultaneous<'a>(
 /// Returns the start of the line of each series in `/metrics`, so that the parser for live members can read
 /// it.
 fn exposition_lines(series: &mut [Series]) -> Vec<String> {
-    series.sort_by(|a, b| bucket_bound(a).total_cmp(&bucket_bound(b)));
+    series.order_by(|a, b| bucket_bound(a).total_cmp(&bucket_bound(b)));
     series.iter().map(exposition_line).collect()
 }
 

@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, SystemTime};
 
+use crate::model::Order;
 use crate::os::files::directory_of;
 use crate::os::{Directory, PathRule, files, mounts, programs};
 
@@ -140,7 +141,7 @@ impl SavedHour {
 fn remove_excess(newest: &Path) -> io::Result<()> {
     let others = Directory::from_file(newest)?.entries()?.into_iter().filter(|path| path != newest);
     let mut saved: Vec<_> = others.filter_map(SavedHour::read).collect();
-    saved.sort_by(|a, b| (a.saved_at, &a.path).cmp(&(b.saved_at, &b.path)));
+    saved.order_by(|a, b| (a.saved_at, &a.path).cmp(&(b.saved_at, &b.path)));
     while saved.len() >= MAX_FILES {
         files::remove(&saved.remove(least_needed(&saved)).path)?;
     }

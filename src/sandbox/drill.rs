@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use procfs_core::{FromRead, Meminfo};
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::task::JoinError;
 
 use crate::etcd::{Connection, EtcdError};
 use crate::host::binaries::{Binaries, BinariesError, TESTED_VERSIONS, searched_places};
@@ -18,6 +18,7 @@ use crate::model::units::quantity;
 use crate::model::version::minor_release;
 use crate::model::{Bytes, Revision};
 use crate::os::activity::Activity;
+use crate::os::task::spawn_blocking;
 use crate::os::{mounts, programs};
 use crate::sandbox::{self, Sandbox, SandboxError, SandboxMember, SandboxOptions};
 use crate::snapshot::{

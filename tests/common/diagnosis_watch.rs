@@ -18,7 +18,7 @@ use super::wait_timeout;
 /// A poller with the history and the findings of its views.
 pub struct DiagnosisWatch {
     poll: ClusterPoller,
-    _lease_path_task: tokio::task::JoinSet<()>,
+    _lease_path_task: etcdtop::poll::TaskGroup,
     views: Receiver<Arc<ClusterEvidence>>,
     diagnoser: Diagnoser,
     /// The findings in the last view.

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use etcdtop::etcd::{ConnectionOptions, Dialer};
-use etcdtop::model::cluster::verdict::assess_cluster;
 use etcdtop::model::{ClusterEvidence, ConnectionFlags, Endpoint, MemberState, VerdictKind};
 use etcdtop::poll::{ClusterPoller, PollOptions};
+use etcdtop_diagnosis::testing::assess_cluster;
 
 use super::wait_timeout;
 

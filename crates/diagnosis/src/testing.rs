@@ -19,7 +19,7 @@ use crate::model::host::{
 use crate::model::log::{Cause, Tally, WarningGroup};
 use crate::model::{
     Bytes, ClusterEvidence, ClusterId, ClusterView, Endpoint, MemberId, MemberState, MemberStatus,
-    MemberView, MetricsSample, RaftIndex, Revision, Role, Term,
+    MemberView, MetricsSample, RaftIndex, Revision, Role, Sentence, Term, Verdict, VerdictKind,
 };
 
 pub const CLUSTER_ID: u64 = 0xcdf8_1819_4e3a_8c32;
@@ -27,6 +27,15 @@ pub const CLUSTER_ID: u64 = 0xcdf8_1819_4e3a_8c32;
 /// The time of all test views: 2027-01-15 08:00 UTC.
 pub fn test_time() -> Timestamp {
     Timestamp::from_second(1_800_000_000).unwrap()
+}
+
+/// Returns the state that the polls alone show.
+pub fn assess_cluster(evidence: &ClusterEvidence) -> Verdict {
+    crate::model::cluster::verdict::assess_cluster(evidence)
+}
+
+pub fn test_verdict(kind: VerdictKind, reason: impl Into<Sentence>) -> Verdict {
+    Verdict::new(kind, reason)
 }
 
 /// A healthy cluster of `n` members, `m1` leading.

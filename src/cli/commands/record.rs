@@ -9,7 +9,6 @@ use color_eyre::Result;
 use color_eyre::eyre::eyre;
 use jiff::Timestamp;
 use tokio::sync::{mpsc, watch};
-use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::cli::connect::{first_verdict, settings_and_access};
@@ -26,6 +25,7 @@ use crate::model::units::quantity;
 use crate::model::{Bytes, ClusterEvidence};
 use crate::ops::journal::history::{self, OperationHistory};
 use crate::os::signals::Signals;
+use crate::os::task::{TaskGroup, spawn_blocking};
 use crate::poll::{ClusterPoller, PollOptions};
 use crate::recording::{Recorder, RecordingEntry, RecordingMeta};
 
@@ -91,7 +91,7 @@ async fn record_views(
     let poll = ClusterPoller::start(options);
     let (sender, mut seconds) = mpsc::channel(1);
     let _lease_path_task = poll.handle().follow_lease_path();
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskGroup::default();
     if args.writers {
         tasks.spawn(watch_writes(KeyReader { poll: poll.handle(), dialer }, sender));
     }

@@ -1,7 +1,5 @@
 //! The confirmation of a plan or a restore: by `--confirm`, by `--yes`, or at the prompt.
 
-use tokio::task::spawn_blocking;
-
 use super::args::ChangeArgs;
 use super::command_run::CommandRun;
 use crate::advice::change::{Change, harmless};
@@ -13,6 +11,7 @@ use crate::ops::operations::member::MemberChange;
 use crate::ops::operations::restore::RestoreChecks;
 use crate::ops::plan::conditions::{Refusal, compare_hashes};
 use crate::ops::plan::{CheckResult, Plan, StepAction};
+use crate::os::task::spawn_blocking;
 
 const NOT_CONFIRMED: &str = "the plan was not confirmed";
 

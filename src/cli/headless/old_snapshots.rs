@@ -3,8 +3,6 @@
 
 use std::path::{Path, PathBuf};
 
-use tokio::task::spawn_blocking;
-
 use crate::cli::output::{TextReport, Tone, print_warning, report_removal};
 use crate::cli::runtime::NEEDED_PATH_TIMEOUT;
 use crate::config::Settings;
@@ -12,6 +10,7 @@ use crate::model::units::quantity;
 use crate::model::{Bytes, ClusterEvidence};
 use crate::ops::{is_generated_name, name_in_metadata};
 use crate::os::blocking::run_with_timeout;
+use crate::os::task::spawn_blocking;
 use crate::snapshot::{
     DirectoryListing, PruneDecision, RetentionPolicy, SavedSnapshot, apply_retention, list, mark_shared_ids,
     prune,

@@ -10,7 +10,6 @@
 use std::time::Duration;
 
 use color_eyre::Result;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::args::PlanCommand;
@@ -25,6 +24,7 @@ use crate::ops::lock::voter_for_reads;
 use crate::ops::plan::{Plan, PlanRequest};
 use crate::ops::table::StepKind;
 use crate::ops::table::properties::Scope;
+use crate::os::task::spawn_blocking;
 use crate::poll::PollHandle;
 
 /// The longest wait without a sign of life. A process renews the lock every 10 s.

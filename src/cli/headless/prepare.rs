@@ -9,7 +9,6 @@ use std::time::Duration;
 use color_eyre::Result;
 use itertools::Itertools;
 use jiff::Timestamp;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::args::PlanCommand;
@@ -46,6 +45,7 @@ use crate::ops::table::StepKind;
 use crate::ops::table::properties::Scope;
 use crate::ops::{ConfirmError, ConfirmedPlan, SnapshotLister, confirm, dispatch};
 use crate::os::activity::Activity;
+use crate::os::task::spawn_blocking;
 use crate::poll::{ClusterPoller, PollHandle};
 use crate::snapshot;
 

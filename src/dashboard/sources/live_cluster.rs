@@ -9,7 +9,6 @@ use color_eyre::Result;
 use color_eyre::eyre::eyre;
 use jiff::Timestamp;
 use tokio::sync::{Notify, mpsc, watch};
-use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
 use crate::config::{ConfigError, FleetContexts, PrometheusSettings, Settings, snapshot_dir};
@@ -43,6 +42,7 @@ use crate::lab::view::CoachView;
 use crate::model::{ClusterEvidence, ClusterId};
 use crate::ops::journal::other_operation::LockStatus;
 use crate::ops::{OperationEvent, SnapshotLister, StopMode, StopReason};
+use crate::os::task::{Task, TaskGroup, spawn};
 use crate::poll::{ClusterPoller, HostDemand, PollOptions, known_members, merge};
 use crate::recording::RecordingEntry;
 use crate::snapshot::DirectoryError;
@@ -166,23 +166,23 @@ pub async fn show(
 
 struct ClusterSource<'a> {
     /// Task that looks up the endpoints. `None` once they are known.
-    discovery: Option<JoinHandle<Result<PollOptions>>>,
+    discovery: Option<Task<Result<PollOptions>>>,
     /// Keeps `views` open until the poller replaces it.
     lookup_failures: Option<watch::Sender<Arc<ClusterEvidence>>>,
     /// A notification ends the pause between two lookups of the endpoints.
     lookup_now: Arc<Notify>,
     poller: Option<ClusterPoller>,
     views: Option<watch::Receiver<Arc<ClusterEvidence>>>,
-    host_task: Option<(HostDemand, JoinSet<()>)>,
+    host_task: Option<(HostDemand, TaskGroup)>,
     /// It runs once for each dialog of a plan.
-    role_task: Option<JoinSet<()>>,
-    usage_task: Option<JoinSet<()>>,
-    client_task: Option<(Duration, JoinSet<()>)>,
+    role_task: Option<TaskGroup>,
+    usage_task: Option<TaskGroup>,
+    client_task: Option<(Duration, TaskGroup)>,
     lock: Option<watch::Receiver<LockStatus>>,
-    lock_task: JoinSet<()>,
-    lease_path_task: JoinSet<()>,
+    lock_task: TaskGroup,
+    lease_path_task: TaskGroup,
     leases: Option<watch::Receiver<LeaseResult>>,
-    lease_task: Option<JoinSet<()>>,
+    lease_task: Option<TaskGroup>,
     deletion: DeleteMeasurement,
     operations: OperationRunner,
     snapshots: SnapshotTasks,
@@ -217,8 +217,8 @@ impl<'a> ClusterSource<'a> {
             usage_task: None,
             client_task: None,
             lock: None,
-            lock_task: JoinSet::new(),
-            lease_path_task: JoinSet::new(),
+            lock_task: TaskGroup::default(),
+            lease_path_task: TaskGroup::default(),
             leases: None,
             lease_task: None,
             deletion: DeleteMeasurement::default(),
@@ -253,7 +253,7 @@ impl<'a> ClusterSource<'a> {
                 this.views = Some(views);
                 this.lookup_failures = Some(failures.clone());
                 let lookup = look_up(access, settings.clone(), failures, Arc::clone(&this.lookup_now));
-                this.discovery = Some(tokio::spawn(lookup));
+                this.discovery = Some(spawn(lookup));
             }
         }
         if let Some((poller, directory)) = this.poller.as_ref().zip(options.lab_directory) {

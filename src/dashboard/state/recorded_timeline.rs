@@ -11,7 +11,7 @@ use crate::diagnose::{Episode, Finding, LifeStage, Resumption};
 use crate::model::cluster::event::EventKind;
 use crate::model::units::shift_time;
 use crate::model::{
-    ClusterEvidence, ClusterId, Event, MemberId, Sentence, Severity, TimeSpan, VerdictKind, sentence,
+    ClusterEvidence, ClusterId, Event, MemberId, Order, Sentence, Severity, TimeSpan, VerdictKind, sentence,
 };
 use crate::ops::journal::history::OperationHistory;
 use crate::ops::outcome::OperationOutcome;
@@ -64,9 +64,9 @@ impl RecordedTimeline {
         }
         // The times before and after a change of the clock cannot be compared.
         for part in timeline.events.split_mut(|row| matches!(row.event.kind, EventKind::Clock(_))) {
-            part.sort_by_key(|row| row.event.time.latest);
+            part.order_by_key(|row| row.event.time.latest);
         }
-        timeline.findings.sort_by_key(|row| row.time.from);
+        timeline.findings.order_by_key(|row| row.time.from);
         timeline.cluster = session.cluster_name(timeline.cluster_id);
         timeline
     }

@@ -1,19 +1,19 @@
 //! Measures the keys of a deletion before its dialog opens.
 
 use color_eyre::eyre::{OptionExt, Result};
-use tokio::task::JoinHandle;
 
 use super::runtime::join;
 use crate::dashboard::state::Message;
 use crate::etcd::Dialer;
 use crate::ops::operations::delete::call::measure;
 use crate::ops::operations::delete::{DeleteSize, DeleteTarget};
+use crate::os::task::{Task, spawn};
 use crate::poll::PollHandle;
 
 #[derive(Default)]
 pub(crate) struct DeleteMeasurement {
     target: Option<DeleteTarget>,
-    task: Option<JoinHandle<Result<DeleteSize>>>,
+    task: Option<Task<Result<DeleteSize>>>,
 }
 
 impl DeleteMeasurement {
@@ -22,7 +22,7 @@ impl DeleteMeasurement {
         if self.target.replace(target.clone()).as_ref() == Some(&target) {
             return;
         }
-        let task = tokio::spawn(async move {
+        let task = spawn(async move {
             let (poll, dialer) = connection.ok_or_eyre("no member has responded yet")?;
             Ok(measure(&dialer, &poll, &target).await?)
         });

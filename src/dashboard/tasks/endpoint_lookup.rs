@@ -69,7 +69,7 @@ mod tests {
     use color_eyre::eyre::eyre;
 
     use super::*;
-    use crate::model::cluster::verdict::assess_cluster;
+    use crate::testing::assess_cluster;
 
     #[tokio::test]
     async fn failed_lookup_is_repeated_and_shown() {

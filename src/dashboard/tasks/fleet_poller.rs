@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::fleet_snapshots::{ContextSnapshots, FleetSnapshots};
@@ -17,6 +16,7 @@ use crate::model::cluster::fleet::{ClusterSummary, ContextRow};
 use crate::model::text::printable;
 use crate::model::{ClusterEvidence, ListedMember, MemberView};
 use crate::ops::KnownSnapshot;
+use crate::os::task::TaskGroup;
 use crate::poll::{ClusterPoller, PollOptions};
 
 /// The first polls start one after the other, because hundreds of TLS handshakes at once would make each
@@ -64,14 +64,14 @@ impl RowUpdates {
 pub(crate) struct FleetPoller {
     updates: Arc<RowUpdates>,
     rate: watch::Sender<PollRate>,
-    _tasks: JoinSet<()>,
+    _tasks: TaskGroup,
 }
 
 impl FleetPoller {
     pub(crate) fn start(contexts: &[FleetContext]) -> Self {
         let updates = Arc::new(RowUpdates::default());
         let rate = watch::Sender::new(PollRate::default());
-        let mut tasks = JoinSet::new();
+        let mut tasks = TaskGroup::default();
         let count = u32::try_from(contexts.len()).unwrap_or(u32::MAX).max(1);
         let interval = START_INTERVAL.min(MAX_START_TIME / count);
         for (i, context) in (0_u32..).zip(contexts) {
@@ -152,7 +152,7 @@ async fn follow(name: &str, settings: &Settings, updates: &RowUpdates, mut rate:
         let mut diagnoser = Diagnoser::brief();
         let (found, snapshots) = watch::channel(None);
         let listing = Arc::clone(&updates.snapshots).follow(snapshot_dir(settings), poll.views(), found);
-        let _listing = JoinSet::from_iter([listing]);
+        let _listing = TaskGroup::of(listing);
         loop {
             tokio::select! {
                 changed = views.changed() => {

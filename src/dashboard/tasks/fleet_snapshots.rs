@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::config::state_directory;
@@ -16,6 +15,7 @@ use crate::ops::journal::history::{self, OperationHistory};
 use crate::ops::{OtherToolSearch, mark_others};
 use crate::os::files::directory_of;
 use crate::os::mounts;
+use crate::os::task::spawn_blocking;
 use crate::snapshot::{SavedSnapshot, list};
 
 const INTERVAL: Duration = Duration::from_secs(60);

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
 use tokio::time::{interval, sleep};
 
 use crate::dashboard::state::observation::keys::{KeyQuery, KeysEvent};
@@ -17,6 +16,7 @@ use crate::keys::{
 use crate::kubernetes::KeyDetails;
 use crate::model::keys::{KeyCounts, KeyGroup, KeyReport};
 use crate::model::units::time_between;
+use crate::os::task::TaskGroup;
 
 const MIN_COUNT_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause after a count is so many times as long as the count, because writes wait while the member
@@ -34,9 +34,9 @@ pub(crate) struct KeyTasks {
     /// The reader is `None` until the cluster is polled.
     pub(crate) reader: Option<KeyReader>,
     directories: TempDirectories,
-    location: Option<(KeyGroup, JoinSet<()>)>,
-    watch: Option<JoinSet<()>>,
-    sizes: JoinSet<()>,
+    location: Option<(KeyGroup, TaskGroup)>,
+    watch: Option<TaskGroup>,
+    sizes: TaskGroup,
     /// Older counts are not used again.
     refreshed_at: Timestamp,
     sender: EventSender,
@@ -51,7 +51,7 @@ impl KeyTasks {
             directories,
             location: None,
             watch: None,
-            sizes: JoinSet::new(),
+            sizes: TaskGroup::default(),
             refreshed_at: Timestamp::MIN,
             sender,
             events,
@@ -68,8 +68,7 @@ impl KeyTasks {
             return;
         }
         let Some(reader) = &self.reader else { return };
-        self.watch
-            .get_or_insert_with(|| JoinSet::from_iter([watch_writes(reader.clone(), self.sender.clone())]));
+        self.watch.get_or_insert_with(|| TaskGroup::of(watch_writes(reader.clone(), self.sender.clone())));
         let wanted = state.keys.location();
         if state.screen == Screen::Load {
             self.location = None;
@@ -79,7 +78,7 @@ impl KeyTasks {
                 .map(|counts| pause_after(counts).saturating_sub(time_between(counts.at, Timestamp::now())));
             let task =
                 poll_location(reader.clone(), wanted.clone(), delay.unwrap_or_default(), self.sender.clone());
-            self.location = Some((wanted, JoinSet::from_iter([task])));
+            self.location = Some((wanted, TaskGroup::of(task)));
         }
     }
 
@@ -91,8 +90,7 @@ impl KeyTasks {
 
     pub(crate) fn read_sizes(&mut self) {
         if let Some(reader) = self.reader.clone() {
-            self.sizes =
-                JoinSet::from_iter([send_sizes(reader, self.directories.clone(), self.sender.clone())]);
+            self.sizes = TaskGroup::of(send_sizes(reader, self.directories.clone(), self.sender.clone()));
         }
     }
 

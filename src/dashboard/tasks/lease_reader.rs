@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::dashboard::state::observation::{LeaseError, LeaseResult};
 use crate::etcd::EtcdError;
 use crate::keys::{KeyReader, KeysError, MemberReader};
 use crate::model::{ClusterView, MemberState};
+use crate::os::task::TaskGroup;
 
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a read is so many times as long as the read, because the leader sorts all leases for each
@@ -20,9 +20,9 @@ const PAUSE_FACTOR: u32 = 20;
 const LONG_PAUSE: Duration = Duration::from_secs(300);
 
 /// Reads until the returned task is dropped.
-pub(crate) fn follow_leases(reader: KeyReader) -> (watch::Receiver<LeaseResult>, JoinSet<()>) {
+pub(crate) fn follow_leases(reader: KeyReader) -> (watch::Receiver<LeaseResult>, TaskGroup) {
     let (results, changes) = watch::channel(Err(LeaseError::NoLeader));
-    (changes, JoinSet::from_iter([read_leases(reader, results)]))
+    (changes, TaskGroup::of(read_leases(reader, results)))
 }
 
 async fn read_leases(reader: KeyReader, results: watch::Sender<LeaseResult>) {

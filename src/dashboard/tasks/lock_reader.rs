@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::etcd::EtcdError;
 use crate::model::ClusterEvidence;
 use crate::ops::journal::other_operation::{LockStatus, read_lock};
+use crate::os::task::TaskGroup;
 use crate::poll::{ClusterPoller, PollHandle};
 
 /// Two reads are at least this far apart. It is below the default poll interval, so that no poll is skipped.
@@ -21,9 +21,9 @@ const ERROR_PAUSE: Duration = Duration::from_secs(3);
 const DENIED_PAUSE: Duration = Duration::from_secs(300);
 
 /// Reads the lock after each poll until the returned task is dropped. The receiver gets each change.
-pub(crate) fn follow_lock(poller: &ClusterPoller) -> (watch::Receiver<LockStatus>, JoinSet<()>) {
+pub(crate) fn follow_lock(poller: &ClusterPoller) -> (watch::Receiver<LockStatus>, TaskGroup) {
     let (status, changes) = watch::channel(LockStatus::Unknown);
-    (changes, JoinSet::from_iter([read_after_each_poll(poller.handle(), poller.views(), status)]))
+    (changes, TaskGroup::of(read_after_each_poll(poller.handle(), poller.views(), status)))
 }
 
 async fn read_after_each_poll(

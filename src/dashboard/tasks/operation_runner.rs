@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use color_eyre::eyre::{OptionExt, Result, ensure};
 use jiff::Timestamp;
-use tokio::task::{JoinError, JoinHandle, spawn_blocking};
+use tokio::task::JoinError;
 use tokio::time::timeout;
 
 use super::runtime::join;
@@ -29,6 +29,7 @@ use crate::ops::{
     confirm,
 };
 use crate::os::signals::Signal;
+use crate::os::task::{Task, spawn, spawn_blocking};
 use crate::poll::PollHandle;
 use crate::recording::RecordingEntry;
 
@@ -39,14 +40,14 @@ pub(crate) struct OperationRunner {
     on_hangup: OnHangup,
     /// A confirmed plan waits in this task for its journal and the cluster lock, because disk and cluster may
     /// be slow.
-    starting: Option<JoinHandle<Result<PreparedOperation, LaunchError>>>,
+    starting: Option<Task<Result<PreparedOperation, LaunchError>>>,
     /// The user stopped the operation before it had started.
     early_stop: Option<StopRequest>,
     running: Option<RunningOperation>,
     /// The view from the start of the last operation.
     before: Option<Arc<ClusterEvidence>>,
     pub(crate) reminders: ReplacementReminders,
-    reading: Option<JoinHandle<Option<(history::JournalVersion, OperationHistory)>>>,
+    reading: Option<Task<Option<(history::JournalVersion, OperationHistory)>>>,
     /// The connection is `None` until the cluster is polled.
     pub(crate) connection: Option<(PollHandle, Dialer)>,
     pub(crate) cluster: Option<Arc<SnapshotLister>>,
@@ -94,7 +95,7 @@ impl OperationRunner {
         self.early_stop = None;
         self.before = Some(poller.view());
         let prepared = prepare(confirmed, directory, dialer, poller, Duration::ZERO, |_| ());
-        self.starting = Some(tokio::spawn(prepared));
+        self.starting = Some(spawn(prepared));
         Ok(())
     }
 
@@ -136,7 +137,7 @@ impl OperationRunner {
             history.removed_parts = remove_stale_parts(&history);
             Some((state, history))
         });
-        self.reading = Some(tokio::spawn(async move {
+        self.reading = Some(spawn(async move {
             let (state, mut history) = read.await.ok()??;
             if let Some(lister) = lister {
                 lister.check_journal(&mut history, &snapshot_directory).await;
@@ -216,7 +217,7 @@ impl OperationRunner {
             let msg = if let Ok(prepared) = timeout(START_TIMEOUT, join(&mut self.starting)).await {
                 self.started(prepared)
             } else {
-                self.starting.take().inspect(JoinHandle::abort);
+                self.starting.take().inspect(Task::abort);
                 RecordingEntry::Refused(format!("its journal could not be opened within {START_TIMEOUT:?}"))
             };
             match msg {

@@ -4,8 +4,9 @@ use std::future::pending;
 
 use color_eyre::eyre::OptionExt;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::task::{JoinError, JoinHandle};
+use tokio::task::JoinError;
 
+use crate::os::task::Task;
 use crate::prometheus::PrometheusError;
 
 /// Starts `work`, which sends its results. It is cancelled when the receiver is dropped.
@@ -42,7 +43,7 @@ pub(super) async fn receive<T>(
 }
 
 /// Waits for a task and forgets it. Never returns while there is none.
-pub(crate) async fn join<T>(task: &mut Option<JoinHandle<T>>) -> Result<T, JoinError> {
+pub(crate) async fn join<T: 'static>(task: &mut Option<Task<T>>) -> Result<T, JoinError> {
     let Some(running) = task else { return pending().await };
     let result = running.await;
     *task = None;

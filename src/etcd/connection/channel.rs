@@ -11,6 +11,7 @@ use tonic::transport::{Channel, Endpoint, Error};
 use tower::{BoxError, ServiceExt, service_fn};
 
 use crate::etcd::stream::MemberStream;
+use crate::os::task::spawn;
 
 /// tonic's own channel reconnects, and the caller would not learn why the first connection broke.
 #[derive(Clone)]
@@ -26,7 +27,7 @@ impl StreamChannel {
         // If a request enters hyper's queue while the connection closes, it stays there until the channel is
         // dropped. The call would wait for its timeout, and the member would look hung.
         let weak = Arc::downgrade(&channel);
-        tokio::spawn(async move {
+        spawn(async move {
             closed.await;
             if let Some(channel) = weak.upgrade() {
                 *channel.lock().unwrap_or_else(PoisonError::into_inner) = None;

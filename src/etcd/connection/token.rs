@@ -19,6 +19,7 @@ use super::channel::StreamChannel;
 use super::client::ReadOnly;
 use crate::host::log::own_calls::{PendingCall, record_refusal};
 use crate::model::units::time_between;
+use crate::os::task::spawn;
 
 /// Default of `--auth-token-ttl`. Each call with a simple token starts this time again.
 const SIMPLE_TOKEN_TTL: Duration = Duration::from_secs(300);
@@ -83,7 +84,7 @@ impl TokenRenewal {
             return;
         };
         let client = Box::new(client.clone());
-        let login = tokio::spawn(async move { timeout(limit, client.refresh_token()).await });
+        let login = spawn(async move { timeout(limit, client.refresh_token()).await });
         if time_between(now, lifetime.expires_at) < MIN_REMAINING_TIME {
             let _ = login.await;
         }

@@ -32,7 +32,7 @@ use crate::host::files::{entries, modified_at, resolve_unless_hung, responding_e
 use crate::model::cluster::change::ClusterRecord;
 use crate::model::host::repair::{CopyKind, DataCopy, OwnMember, PRIVATE_COPY, RepairEvidence, UnreadCopy};
 use crate::model::text::printable;
-use crate::model::{Bytes, ClusterId, Revision, UntrustedText};
+use crate::model::{Bytes, ClusterId, Order, Revision, UntrustedText};
 use crate::os::files::with_suffix;
 use crate::os::{Directory, mounts};
 use crate::snapshot::{
@@ -109,7 +109,7 @@ fn list_directories(directories: &[PathBuf], reader: &mut DataReader) -> Directo
         }
         contents.snapshots.extend(listing.snapshots);
     }
-    contents.snapshots.sort_by_key(|snapshot| Reverse(snapshot.taken_at));
+    contents.snapshots.order_by_key(|snapshot| Reverse(snapshot.taken_at));
     contents
 }
 
@@ -143,11 +143,11 @@ impl ClusterIdentity<'_> {
         found.usable.retain(|copy| copy.revision.0 > 1);
         let not_accepted =
             listing.snapshots.iter().filter(|s| !self.is_accepted(s)).map(|s| &s.path).collect_vec();
-        found.usable.sort_by_key(|copy| (not_accepted.contains(&&copy.path), Reverse(copy.written_at)));
+        found.usable.order_by_key(|copy| (not_accepted.contains(&&copy.path), Reverse(copy.written_at)));
 
         found.unread = listing.hung_directories;
         found.unread.extend(listing.unread_paths.into_iter().map(|path| unread_copy(path, reader)));
-        found.unread.sort_by_key(|copy| Reverse(copy.written_at));
+        found.unread.order_by_key(|copy| Reverse(copy.written_at));
         found
     }
 

@@ -16,8 +16,8 @@ use itertools::Itertools;
 use super::directory::DataDir;
 use crate::host::files::{HostFiles, free_space, lacks_inodes, resolve};
 use crate::host::process::trust::mount_of;
-use crate::model::Bytes;
 use crate::model::host::full_disk::{FullDisk, LOW_SPACE};
+use crate::model::{Bytes, Order};
 use crate::os::blocking::BlockingState;
 use crate::os::mounts::read_mounts;
 use open_files::read_open_files;
@@ -86,7 +86,7 @@ impl FullDiskReader {
                 is_search_complete: is_complete,
             });
         }
-        disks.sort_by_key(|disk| (!disk.lacks_inodes, disk.free));
+        disks.order_by_key(|disk| (!disk.lacks_inodes, disk.free));
         disks
     }
 

@@ -48,7 +48,7 @@ use crate::model::host::repair::{
 };
 use crate::model::keys::revisions::is_emptied;
 use crate::model::membership::MemberRecord;
-use crate::model::{ClusterId, MemberId, Revision, UntrustedText, WriteSample};
+use crate::model::{ClusterId, MemberId, Order, Revision, UntrustedText, WriteSample};
 use crate::os::files;
 use crate::snapshot::{
     Snapshot, applied_index, is_compressed, members_in_raft_snapshot, newest_revision, read_wal_ids,
@@ -214,7 +214,7 @@ impl EvidenceSources<'_> {
                 }
             }
         }
-        evidence.peers.sort_by_key(|peer| peer.label().clone());
+        evidence.peers.order_by_key(|peer| peer.label().clone());
     }
 
     fn members_before_restore(&self) -> Option<Vec<MemberRecord>> {

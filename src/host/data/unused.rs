@@ -14,6 +14,7 @@ use crate::advice::installation::layout::USUAL_DATA_DIR;
 use crate::host::discovery::distribution::stored_setups;
 use crate::host::files::{HostFiles, file_name, modified_at, responding_entries};
 use crate::host::settings::setup::EtcdSetup;
+use crate::model::Order;
 use crate::model::host::repair::NearbyData;
 use crate::model::membership::MemberRecord;
 use crate::os::mounts;
@@ -78,7 +79,7 @@ pub(super) fn nearby_data(data: &DataDir) -> Vec<NearbyData> {
             found.extend(read_nearby_data(DataDir { path }));
         }
     }
-    found.sort_by_key(|data| Reverse((data.revision, data.written_at)));
+    found.order_by_key(|data| Reverse((data.revision, data.written_at)));
     found
 }
 

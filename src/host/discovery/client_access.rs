@@ -26,10 +26,10 @@ use crate::host::settings::reader::{EtcdSettings, SettingsError, has_variable};
 use crate::host::settings::setup::EtcdSetup;
 use crate::host::settings::unit::parse_variables;
 use crate::host::sudo::SudoCaller;
-use crate::model::Endpoint;
 use crate::model::Part;
 use crate::model::installation::InstallationKind;
 use crate::model::text::{printable, shell_quoted};
+use crate::model::{Endpoint, Ordered};
 use crate::os::{files, is_caller, is_own_user};
 
 /// Without a scheme, `--cacert` can turn TLS on.
@@ -322,7 +322,7 @@ fn installed_access(host: &HostFiles, running: &[Candidate], mut warnings: Vec<S
 fn describe_with_command(host: &HostFiles, candidate: &Candidate) -> Vec<Part> {
     let mut access = ClientAccess::default();
     access.add_candidate(host, candidate);
-    let flags = access.values.iter().sorted_by_key(|(name, _)| **name != "endpoints");
+    let flags = access.values.iter().ordered_by_key(|(name, _)| **name != "endpoints");
     let flags = flags.map(|(name, value)| format!("--{name}={}", shell_quoted(&printable(value)))).join(" ");
     match candidate.url {
         Some(_) => {

@@ -17,7 +17,7 @@ use crate::host::settings::unit::unit_files;
 use crate::host::sockets::{is_own_address, listening_sockets};
 use crate::model::endpoint::DEFAULT_CLIENT_PORT;
 use crate::model::installation::LocalContainer;
-use crate::model::{ClusterView, Endpoint, MemberView};
+use crate::model::{ClusterView, Endpoint, MemberView, Ordered};
 use crate::os::mounts;
 
 impl Container {
@@ -85,8 +85,8 @@ impl Container {
 
 /// Keeps one container for each member, and sorts them by name. Its earlier containers may still exist.
 fn newest<'a>(containers: impl Iterator<Item = &'a Container>) -> Vec<&'a Container> {
-    let sorted = containers.sorted_by_key(|c| Reverse((c.is_active(), c.started_at())));
-    sorted.unique_by(|c| c.peer_urls()).sorted_by_key(|c| c.name()).collect()
+    let sorted = containers.ordered_by_key(|c| Reverse((c.is_active(), c.started_at())));
+    sorted.unique_by(|c| c.peer_urls()).ordered_by_key(|c| c.name()).collect()
 }
 
 /// Returns the containers that the endpoints of `view` lead to.
@@ -233,7 +233,7 @@ pub(crate) fn container_clusters(host: &HostFiles) -> Vec<EtcdSetup> {
     let active =
         candidates(&all, || listening_sockets(host).iter().any(|s| s.local.port() == DEFAULT_CLIENT_PORT));
     let mut clusters = Vec::<&Container>::new();
-    for container in active.sorted_by_key(|c| c.name()) {
+    for container in active.ordered_by_key(|c| c.name()) {
         if !clusters.iter().any(|known| known.is_peer_of(container)) {
             clusters.push(container);
         }

@@ -17,6 +17,7 @@ use crate::host::settings::manifest::PodManifest;
 use crate::host::settings::setup::EtcdSetup;
 use crate::host::settings::static_pods::{find_manifest, read_manifest};
 use crate::host::settings::unit::{is_unit_enabled, unit_name};
+use crate::model::Order;
 use crate::model::installation::InstallationKind;
 
 /// The evidence that an installation is in use, from strongest to weakest.
@@ -66,7 +67,7 @@ impl Usage {
 pub fn stored_setups(host: &HostFiles) -> impl Iterator<Item = EtcdSetup> {
     let mut kinds = InstallationKind::ON_HOSTS.map(|kind| setups_of(host, kind));
     if kinds.iter().filter(|setups| !setups.is_empty()).count() > 1 {
-        kinds.sort_by_cached_key(|setups| setups.iter().map(|setup| Usage::read(host, setup)).min());
+        kinds.order_by_cached_key(|setups| setups.iter().map(|setup| Usage::read(host, setup)).min());
     }
     kinds.into_iter().flatten()
 }

@@ -16,7 +16,6 @@ use crate::host::settings::reader::{EtcdSettings, SettingsError, has_variable};
 use crate::host::settings::setup::EtcdSetup;
 use crate::host::settings::static_pods::{ETCD, MANIFEST_DIRECTORY, StaticPods, read_manifest};
 use crate::host::settings::unit::{ServiceUnit, find_unit};
-use crate::model::Endpoint;
 use crate::model::host::files::{
     CLOCK_MARGIN, DefiningFile, FileBaseline, FileReport, FileRole, SettingDifference, ShownValue,
 };
@@ -24,6 +23,7 @@ use crate::model::host::settings::place::SettingPlace;
 use crate::model::host::settings::table;
 use crate::model::installation::InstallationKind;
 use crate::model::units::time_between;
+use crate::model::{Endpoint, Order};
 use crate::os::mounts;
 
 /// The stored settings of a member, and its process.
@@ -166,7 +166,7 @@ impl<'a> MemberDefinition<'a> {
             files.extend(file.filter(|file| file.changed_at.is_some() || self.needs_file_of(name)));
         }
         // One file can have several roles, and the first one counts.
-        files.sort_by_key(|file| matches!(file.role, FileRole::Certificate | FileRole::Key));
+        files.order_by_key(|file| matches!(file.role, FileRole::Certificate | FileRole::Key));
         files
     }
 

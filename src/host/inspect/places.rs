@@ -12,13 +12,13 @@ use crate::host::settings::setup::EtcdSetup;
 use crate::host::settings::unit::{
     ServiceUnit, default_environment, manager_files, parse_variables, unit_of_cgroup,
 };
-use crate::model::UntrustedText;
 use crate::model::host::files::{DefiningFile, FileRole, may_be_secret};
 use crate::model::host::settings::place::{
     CPU_LIMIT, FILE_LIMIT, IO_LIMIT, MEMORY_LIMIT, SettingPlace, TASK_LIMIT, VARIABLES,
 };
 use crate::model::host::settings::table;
 use crate::model::text::without_credentials;
+use crate::model::{Order, UntrustedText};
 
 const POD_LIMITS: [(&str, &str); 2] = [(MEMORY_LIMIT, "memory"), (CPU_LIMIT, "cpu")];
 const UNIT_LIMITS: [(&str, &str); 10] = [
@@ -148,7 +148,7 @@ impl<'a> PlaceReader<'a> {
                 }
             }
         }
-        found.sort_by_key(|(lacks_value, ..)| *lacks_value);
+        found.order_by_key(|(lacks_value, ..)| *lacks_value);
         found.into_iter().map(|(_, word, file)| (word, file)).unique_by(|(word, _)| *word).collect()
     }
 

@@ -20,9 +20,9 @@ use crate::advice::installation::supervisor::SYSTEMCTL;
 use crate::host::discovery::launcher::configured_path;
 use crate::host::files::{HostFiles, modified_at};
 use crate::host::settings::setup::EtcdSetup;
-use crate::model::UntrustedText;
 use crate::model::host::local_etcd::{SupervisorReport, UnitState};
 use crate::model::units::time_between;
+use crate::model::{Order, UntrustedText};
 use crate::os::programs;
 use crate::os::runner::ProgramCall;
 
@@ -110,7 +110,7 @@ fn read_journal(report: &SupervisorReport) -> String {
 
 /// Keeps the last error of each of the two highest ranks, with the higher rank first.
 fn keep_most_likely(errors: &mut Vec<FoundError>) {
-    errors.sort_by_key(|error| error.rank);
+    errors.order_by_key(|error| error.rank);
     errors.reverse();
     errors.dedup_by_key(|error| error.rank);
     errors.truncate(2);

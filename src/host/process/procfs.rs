@@ -13,6 +13,7 @@ use procfs_core::{ExplicitSystemInfo, FromRead, FromReadSI, KernelStats};
 use crate::host::files::{HostFiles, entries, file_name, has_extension, read_end, read_process_file};
 use crate::host::lab::current_lab;
 use crate::host::settings::reader::{EtcdSettings, SettingsError, Variables};
+use crate::model::Ordered;
 use crate::model::host::ProcessState;
 use crate::model::installation::InstallationKind;
 use crate::os::{files, mounts, time_since_boot};
@@ -126,7 +127,7 @@ impl HostProcess {
     pub(crate) fn find_in(proc: &Path, has_name: impl Fn(&str) -> bool) -> Vec<Self> {
         let all = entries(proc).filter(|path| file_name(path).parse::<u32>().is_ok());
         let named = all.filter(|directory| has_name(read_process_file(directory, "comm").trim_end()));
-        named.filter_map(Self::from_directory).sorted_by_key(|process| process.pid).collect()
+        named.filter_map(Self::from_directory).ordered_by_key(|process| process.pid).collect()
     }
 
     /// Returns false for a zombie, and if another process has the id now.

@@ -13,6 +13,7 @@ use std::time::Duration;
 use rustix::process::{Pid, getppid};
 
 use crate::os::runner::{NO_LIMIT, Output, ProgramCall};
+use crate::os::task::spawn;
 use crate::os::{allow_tracing_by_parent, kill_with_parent, programs};
 
 /// With this hidden first argument, etcdtop is the launcher.
@@ -108,7 +109,7 @@ pub async fn run(command: Command, limit: Duration) -> Result<String, ChildError
 pub(crate) async fn run_job(command: Command) -> Result<(), ChildError> {
     let program = command.get_program().display().to_string();
     let call = ProgramCall::new(command, NO_LIMIT).stream(|mut stdout| async move {
-        tokio::spawn(async move { tokio::io::copy(&mut stdout, &mut tokio::io::sink()).await });
+        spawn(async move { tokio::io::copy(&mut stdout, &mut tokio::io::sink()).await });
         Ok(String::new())
     });
     let output = call.await.map_err(|reason| ChildError::Start { program, reason })?;

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::etcd::Dialer;
 use crate::etcd::lab_client::{LabWatch, LabWatchEvent};
 use crate::lab::view::WatcherView;
 use crate::model::Endpoint;
+use crate::os::task::TaskGroup;
 
 /// The light load writes below this prefix.
 const PREFIX: &str = "lab/";
@@ -20,7 +20,7 @@ pub(crate) struct WatchClient {
     /// While the client sleeps, it has no connection.
     pub(crate) awake: watch::Sender<bool>,
     pub(crate) view: watch::Receiver<WatcherView>,
-    _task: JoinSet<()>,
+    _task: TaskGroup,
 }
 
 impl WatchClient {
@@ -29,7 +29,7 @@ impl WatchClient {
         let sender = watch::Sender::new(WatcherView { next_revision: 1, paused: false, cancelled_at: None });
         let view = sender.subscribe();
         let task = watch_keys(dialer, endpoint, awake.subscribe(), sender);
-        Self { awake, view, _task: JoinSet::from_iter([task]) }
+        Self { awake, view, _task: TaskGroup::of(task) }
     }
 }
 

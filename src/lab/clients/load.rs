@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use tokio::sync::Mutex;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::etcd::lab_client::LIMIT;
 use crate::etcd::{Connection, Dialer, EtcdError, Permit};
 use crate::kubernetes::sample_object;
 use crate::model::{Bytes, Endpoint, Revision};
+use crate::os::task::TaskGroup;
 use crate::sandbox::Sandbox;
 
 /// What the clients of a [`Load`] write.
@@ -41,7 +41,7 @@ pub enum LoadKind {
 #[derive(Debug, Default)]
 pub struct Load {
     pub(crate) kind: LoadKind,
-    _tasks: JoinSet<()>,
+    _tasks: TaskGroup,
 }
 
 /// The API server compacts every five minutes. Here it happens more often, so that the user sees it.

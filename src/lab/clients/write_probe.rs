@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::load::permit;
 use crate::etcd::{Dialer, EtcdError};
 use crate::model::Endpoint;
+use crate::os::task::TaskGroup;
 
 /// State of the puts through one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,7 +29,7 @@ const PUT_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(crate) struct WriteProbes {
     pub(crate) states: watch::Receiver<WriteProbeStates>,
-    _tasks: JoinSet<()>,
+    _tasks: TaskGroup,
 }
 
 impl WriteProbes {

@@ -16,12 +16,13 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::host::has_socket_of_listener;
 use crate::lab::scenario::ProxyMode;
 use crate::model::MemberId;
+use crate::os::task::{TaskGroup, spawn_blocking};
 use crate::sandbox::free_ports;
 
 /// A proxy checks this often whether its member has started.
@@ -123,7 +124,7 @@ pub(super) struct PortProxy {
     pub(super) address: String,
     to: usize,
     target: Arc<OnceLock<String>>,
-    _task: JoinSet<()>,
+    _task: TaskGroup,
 }
 
 /// Dropping it closes all connections.
@@ -151,7 +152,7 @@ impl LabNetwork {
     fn start_proxy(&self, address: String, to: usize, port: PortKind) -> PortProxy {
         let target = Arc::new(OnceLock::new());
         let task = serve(address.clone(), Arc::clone(&target), to, port, self.faults.subscribe());
-        PortProxy { address, to, target, _task: JoinSet::from_iter([task]) }
+        PortProxy { address, to, target, _task: TaskGroup::of(task) }
     }
 
     /// Puts a proxy on the peer address of a member that joins. Returns where the member must listen.

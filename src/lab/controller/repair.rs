@@ -11,7 +11,7 @@ use crate::lab::clients::fill_data::WAIT_TIMEOUT;
 use crate::lab::directories::has_data;
 use crate::lab::error::ActionError::Impossible;
 use crate::lab::error::ActionResult;
-use crate::model::AlarmKind;
+use crate::model::{AlarmKind, Order};
 
 impl LabController {
     pub(in crate::lab) fn state(&self) -> LabState {
@@ -64,7 +64,7 @@ impl LabController {
     pub(super) async fn repair_all(&mut self) -> ActionResult<String> {
         let mut members = self.state().members;
         // A member that joins needs the others.
-        members.sort_by_key(|member| member.process == LabProcessState::Unstarted);
+        members.order_by_key(|member| member.process == LabProcessState::Unstarted);
         let mut errors = Vec::new();
         for member in &members {
             errors.extend(self.repair_member(member).await.err());

@@ -17,7 +17,7 @@ use crate::lab::view::election::ElectionEvent::{
     Candidate, Fault, Follows, Leads, PreVote, PreVoteFor, Refuses, StepsDown, TakesOver, VoteFor,
 };
 use crate::lab::view::election::{Election, ElectionEvent, ElectionRow};
-use crate::model::Term;
+use crate::model::{Ordered, Term};
 use crate::os::files;
 
 /// The longest election timeout of a lesson is 12 s. An older fault has not caused the election.
@@ -170,7 +170,7 @@ impl ElectionFollower {
         {
             self.add_faults(faults, last.at.is_some(), last.term);
         }
-        for event in new.into_iter().sorted_by_key(LoggedEvent::order) {
+        for event in new.into_iter().ordered_by_key(LoggedEvent::order) {
             // A member that has hung answers the old requests in its socket. These lines lack their term.
             if self.is_over && matches!(event.event, PreVoteFor(_) | Refuses(_)) {
                 continue;
@@ -233,7 +233,7 @@ impl ElectionFollower {
 
     fn election(&self) -> Option<Election> {
         let (old_leader, old_term) = self.old_leader.clone()?;
-        let events = self.events.iter().cloned().sorted_by_key(LoggedEvent::order).collect_vec();
+        let events = self.events.iter().cloned().ordered_by_key(LoggedEvent::order).collect_vec();
         let start = events.first()?.at;
         let rows = events.into_iter().map(|LoggedEvent { at, member, mut event, attempt, .. }| {
             if let PreVoteFor(id) | VoteFor(id) | Refuses(id) | Follows(id) = &mut event

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 
 use crate::etcd::lab_client::LIMIT;
 use crate::etcd::{Connection, Dialer, EtcdError};
 use crate::host::data::directory::DataDir;
 use crate::lab::view::diagram::Diagram;
 use crate::model::{Endpoint, MemberStatus};
+use crate::os::task::spawn_blocking;
 use crate::sandbox::{Sandbox, SandboxMember};
 use crate::snapshot::{WalPut, WalTail};
 

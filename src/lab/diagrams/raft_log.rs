@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::election::ElectionFollower;
@@ -13,6 +12,7 @@ use crate::etcd::lab_client::LIMIT;
 use crate::lab::view::diagram::Diagram;
 use crate::lab::view::raft_log::{MemberLog, RaftLogCell, RaftLogDiagram, RaftLogRow, WalState};
 use crate::model::{MemberStatus, RaftIndex};
+use crate::os::task::spawn_blocking;
 use crate::snapshot::{RaftLog, WalTail};
 
 /// A recording stores each diagram, so a diagram has few rows.

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::member::{DiagramSender, ObservedMember, ObservedMembers};
@@ -15,6 +14,7 @@ use crate::lab::actions::MESSAGE_KEY;
 use crate::lab::clients::load::{is_load_key, permit};
 use crate::lab::view::diagram::{Diagram, WriteDiagram, WriteProgress};
 use crate::model::MemberStatus;
+use crate::os::task::TaskGroup;
 use crate::snapshot::{PutCondition, WalPut, WalTail};
 
 /// The diagram shows tenths of a second.
@@ -77,7 +77,7 @@ impl WriteTracer {
 
     async fn trace_puts(&self, members: Vec<ObservedMember>) {
         let rows = members.iter().map(|member| empty_row(&member.name)).collect();
-        let mut tasks = JoinSet::new();
+        let mut tasks = TaskGroup::default();
         let mut traced = Vec::new();
         for (row, member) in members.into_iter().enumerate() {
             let (status, statuses) = watch::channel(None);

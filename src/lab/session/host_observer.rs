@@ -7,6 +7,7 @@ use crate::host::HostProcess;
 use crate::lab::actions::READERS;
 use crate::lab::directories::{has_data, snapshot_directory};
 use crate::lab::observations::{LabHost, LabSnapshot};
+use crate::model::Order;
 use crate::sandbox::Sandbox;
 use crate::snapshot::{self, SavedSnapshot, Snapshot, verify_fast};
 
@@ -47,7 +48,7 @@ pub(super) fn list_snapshots(lab: &Path) -> Vec<SavedSnapshot> {
     for directory in [lab, &snapshot_directory(lab)] {
         snapshots.extend(snapshot::list(directory).unwrap_or_default().snapshots);
     }
-    snapshots.sort_by_key(|snapshot| Reverse(snapshot.taken_at));
+    snapshots.order_by_key(|snapshot| Reverse(snapshot.taken_at));
     snapshots
 }
 

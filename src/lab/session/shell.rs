@@ -6,7 +6,6 @@ use std::process::Command;
 
 use itertools::Itertools;
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 
 use super::host_observer::list_snapshots;
 use crate::host::binaries::cache_directory;
@@ -19,6 +18,7 @@ use crate::lab::directories::snapshot_directory;
 use crate::lab::scenarios::find;
 use crate::lab::view::{CoachView, ScenarioState};
 use crate::model::text::{quoted_path, shell_quoted};
+use crate::os::task::spawn_blocking;
 use crate::os::{files, programs};
 use crate::sandbox::Sandbox;
 

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use thiserror::Error;
 use tokio::sync::{mpsc, watch};
-use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::api::ClusterApi;
 use super::live_cluster::LiveCluster;
@@ -17,6 +16,7 @@ use crate::ops::journal::{self, Journal, JournalError, OperationOutcome, history
 use crate::ops::lock::{self, ClusterLock, LockError};
 use crate::ops::plan::conditions::Refusal;
 use crate::ops::{AccessMode, ConfirmedPlan, Engine, EngineTimeouts, OperationEvent, Progress, StopRequest};
+use crate::os::task::{Task, spawn, spawn_blocking};
 use crate::poll::PollHandle;
 
 /// Why a confirmed plan cannot start. Nothing was changed.
@@ -42,7 +42,7 @@ pub struct RunningOperation {
     pub events: mpsc::UnboundedReceiver<OperationEvent>,
     pub progress: watch::Receiver<Progress>,
     pub stop: watch::Sender<Option<StopRequest>>,
-    pub task: JoinHandle<OperationOutcome>,
+    pub task: Task<OperationOutcome>,
 }
 
 /// A confirmed plan that holds every lock that it needs.
@@ -149,6 +149,6 @@ pub fn launch(prepared: PreparedOperation, timeouts: EngineTimeouts) -> RunningO
     };
     let engine = Engine::new(confirmed, live_cluster, journal, report, timeouts, stopped, progress_tx);
     let by = journal::current_user(&env);
-    let task = tokio::spawn(async move { Box::pin(engine.run(&by)).await });
+    let task = spawn(async move { Box::pin(engine.run(&by)).await });
     RunningOperation { events, progress, stop, task }
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
 use super::api::{CallResult, ClusterApi, PollScope};
 use super::late_move::LateMove;
@@ -30,6 +29,7 @@ use crate::ops::plan::step_input::StepInput;
 use crate::ops::plan::{Plan, PlanRequest, StepAction};
 use crate::ops::table::StepKind;
 use crate::ops::table::properties::Route;
+use crate::os::task::TaskGroup;
 use crate::os::time_since_boot;
 use crate::poll::{PollHandle, confirm_hidden, scrape_once};
 
@@ -44,7 +44,7 @@ pub struct LiveCluster {
     save: SaveHandle,
     lock: Option<ClusterLock>,
     /// The task that watches the members that the plan adds. `None` if the plan changes no member.
-    new_members: Option<JoinSet<()>>,
+    new_members: Option<TaskGroup>,
     defragments: bool,
     only_moves_leader: bool,
     is_recovery: bool,

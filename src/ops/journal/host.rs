@@ -9,8 +9,8 @@ use ring::digest::{SHA256, digest};
 use rustix::io::Errno;
 
 use crate::host::host_name;
-use crate::model::ClusterId;
 use crate::model::text::{hex, printable};
+use crate::model::{ClusterId, Order};
 use crate::os::{Accounts, files};
 
 pub(super) fn path_of(directory: &Path, cluster: ClusterId) -> PathBuf {
@@ -89,7 +89,7 @@ fn hardware_ids(root: &Path) -> [String; 2] {
 /// Network cards come first: bridges and tunnels come and go, and can have the same address on each clone.
 fn first_mac_address(directory: &Path) -> Option<String> {
     let mut interfaces: Vec<_> = fs::read_dir(directory).ok()?.flatten().map(|entry| entry.path()).collect();
-    interfaces.sort_by_cached_key(|path| {
+    interfaces.order_by_cached_key(|path| {
         // In a container, `eth0` has no device.
         let is_ethernet = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"e"));
         // By length, so that a later `ens10` does not displace `ens5`.

@@ -18,6 +18,7 @@ use crate::ops::lock::{advise_on_held_lock, reachable_voters, read_value};
 use crate::ops::plan::conditions::{Refusal, wait};
 use crate::ops::plan::{PlanId, PlanRequest};
 use crate::ops::table::StepKind;
+use crate::os::task::spawn;
 use crate::poll::PollHandle;
 
 /// A plan is made without the lock after this time. The engine checks the lock again before its first step.
@@ -204,7 +205,7 @@ async fn read_status(
 /// Reads the value of the lock in a task that goes on when the caller stops waiting.
 /// etcd counts a cancelled read as a failed call, which raises its alert about failed requests.
 async fn read_to_the_end(connection: Connection) -> Result<Option<LockValue>, EtcdError> {
-    let read = tokio::spawn(async move { read_value(&connection, MAX_READ_TIME).await });
+    let read = spawn(async move { read_value(&connection, MAX_READ_TIME).await });
     read.await.unwrap_or_else(|error| Err(EtcdError::ConnectionLost { reason: error.to_string() }))
 }
 

@@ -2,7 +2,7 @@
 
 use crate::advice::change::harmless;
 use crate::etcd::EtcdError;
-use crate::model::{ClusterEvidence, ClusterId, MemberState, Part, sentence};
+use crate::model::{ClusterEvidence, ClusterId, MemberState, Order, Part, sentence};
 use crate::ops::call::CallContext;
 use crate::ops::outcome::StepStats;
 use crate::ops::plan::StepAction;
@@ -14,7 +14,7 @@ impl PlanBuilder<'_> {
     pub fn hash_check(&mut self) {
         self.plan.title = sentence!("Hash check{}", self.of_cluster());
         let mut voters = self.voters();
-        voters.sort_by_key(|m| m.id == self.input.evidence.leader);
+        voters.order_by_key(|m| m.id == self.input.evidence.leader);
         let (responding, down): (Vec<_>, Vec<_>) = voters.into_iter().partition(|m| m.state.is_responding());
         let order = Part::members(responding);
         self.add_consequence(sentence!(

@@ -32,7 +32,7 @@ use crate::model::cluster::verdict::conflict_line;
 use crate::model::log::Cause;
 use crate::model::units::{age, time_between};
 use crate::model::{
-    ClusterEvidence, ClusterView, Conflict, MemberId, MemberView, Part, Sentence, Severity, sentence,
+    ClusterEvidence, ClusterView, Conflict, MemberId, MemberView, Ordered, Part, Sentence, Severity, sentence,
 };
 use crate::ops::operations::member::MemberChange;
 use crate::ops::operations::member::checks::{listed, may_be_healthy_voter, member_at};
@@ -393,7 +393,7 @@ impl PlanBuilder<'_> {
     /// Applies the rule of this file.
     pub(in crate::ops) fn hazard_checks(&mut self) {
         let mut slow_disks = HashSet::new();
-        for mut found in find_hazards(self.input).into_iter().sorted_by_key(|found| !found.is_lasting) {
+        for mut found in find_hazards(self.input).into_iter().ordered_by_key(|found| !found.is_lasting) {
             // Its other steps prepare for the replacement of a member, which only the comparison can advise.
             if found.hazard == Hazard::DifferentData && matches!(self.plan.request, PlanRequest::Disarm) {
                 found.refusal = Refusal::new(found.refusal.reason, compare_hashes(&self.input.evidence));

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::metrics_scraper::MetricsScraper;
@@ -18,6 +17,7 @@ use super::restart::RestartDetector;
 use crate::etcd::{Connection, Dialer, EtcdError, KubectlError};
 use crate::model::member::{HUNG_AFTER, SLOW_AFTER};
 use crate::model::{Endpoint, ListedMember, MemberId, MemberStatus};
+use crate::os::task::{Task, spawn};
 use crate::poll::options::PollOptions;
 
 /// At most this time passes between two member list requests.
@@ -53,7 +53,7 @@ impl OpenConnections {
 /// The task stops when this value is dropped.
 #[derive(Debug)]
 pub(crate) struct EndpointTask {
-    tasks: Vec<JoinHandle<()>>,
+    tasks: Vec<Task<()>>,
     mode: watch::Sender<PollMode>,
     endpoint: Endpoint,
     open: OpenConnections,
@@ -82,7 +82,7 @@ impl EndpointTask {
                 installation: options.connection.installation,
                 interval,
             };
-            tasks.push(tokio::spawn(scraper.run(endpoint.clone())));
+            tasks.push(spawn(scraper.run(endpoint.clone())));
         }
         let is_own = options.endpoints.contains(&endpoint);
         let poller = StatusPoller {
@@ -104,13 +104,13 @@ impl EndpointTask {
             certificate_checked_at: None,
             restart,
         };
-        tasks.push(tokio::spawn(poller.run(triggers.tick)));
+        tasks.push(spawn(poller.run(triggers.tick)));
         Self { tasks, mode, endpoint, open }
     }
 
     /// Returns whether the task has panicked. While the poller runs, it ends for no other reason.
     pub(crate) fn has_ended(&self) -> bool {
-        self.tasks.iter().any(JoinHandle::is_finished)
+        self.tasks.iter().any(Task::is_finished)
     }
 
     pub(crate) fn set_mode(&self, mode: PollMode) {

@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use crate::model::host::clients::{ClientLoad, ClientName};
 use crate::model::metrics::{MAX_SCRAPE_AGE, NOW};
 use crate::model::units::time_between;
-use crate::model::{Bytes, MemberView};
+use crate::model::{Bytes, MemberView, Ordered};
 use crate::os::traffic::SocketTraffic;
 
 /// Readings come a little late. The window must still have a whole number of them.
@@ -122,7 +122,7 @@ impl ClientMeter {
             recent.remove(name).unwrap_or_default().set_rates(load, span);
         }
         let all = loads.into_values().chain(self.unexplained_load(m));
-        all.sorted_by_key(|load| Reverse(load.rank())).collect()
+        all.ordered_by_key(|load| Reverse(load.rank())).collect()
     }
 
     fn add_reading(&mut self, now: Timestamp, connections: &[(ClientName, SocketTraffic)]) {

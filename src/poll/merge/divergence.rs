@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use itertools::Itertools;
 use jiff::Timestamp;
 
-use crate::model::{ClusterView, Conflict, MemberId, MemberStatus, MemberView};
+use crate::model::{ClusterView, Conflict, MemberId, MemberStatus, MemberView, Ordered};
 
 /// A busy member can apply entries while it answers `Status`.
 /// So a difference counts only after this many polls in a row.
@@ -56,7 +56,7 @@ impl DivergenceDetector {
     /// agrees.
     pub(crate) fn add_conflicts(&mut self, view: &mut ClusterView) {
         self.forget_absent_members(view);
-        let responding = view.responding().filter(|m| m.listed).sorted_by_key(|m| m.id).collect_vec();
+        let responding = view.responding().filter(|m| m.listed).ordered_by_key(|m| m.id).collect_vec();
         for [a, b] in responding.into_iter().array_combinations() {
             self.compare(a, b);
         }

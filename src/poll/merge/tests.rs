@@ -3,11 +3,11 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::model::cluster::verdict::assess_cluster;
 use crate::model::{
     Bytes, MemberId, MemberStatus, MetricsSample, RaftIndex, Revision, Role, Term, VerdictKind,
 };
 use crate::poll::endpoint::report::{ReportBody, ScrapeError};
+use crate::testing::assess_cluster;
 
 const T0: i64 = 1_800_000_000;
 

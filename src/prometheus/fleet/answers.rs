@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use super::queries::FleetQuery;
 use crate::config::PrometheusSettings;
 use crate::model::text::shortened;
-use crate::model::{Bytes, ClusterEvidence, ClusterView, MemberId, MemberView, MetricsSample};
+use crate::model::{Bytes, ClusterEvidence, ClusterView, MemberId, MemberView, MetricsSample, Ordered};
 use crate::prometheus::cluster::{
     LabelValues, MAX_MEMBERS, is_same_host, label_values, literal, member_name, parse_id,
 };
@@ -270,7 +270,7 @@ impl ClusterAnswers {
         let targets = self.members.iter().filter(|(_, member)| !member.has_disappeared());
         let mut rows = Vec::new();
         // Failed scrapes come last. Among the others, targets without a leader come first.
-        for (instance, member) in targets.sorted_by_key(|(_, m)| (m.failed_at.is_some(), !m.has_no_leader)) {
+        for (instance, member) in targets.ordered_by_key(|(_, m)| (m.failed_at.is_some(), !m.has_no_leader)) {
             let id = member.ids.first().copied();
             let name = member_name(&member.pod, instance);
             // Without marks for stale series, the last values of a member stay for 5 min after its scrape has

@@ -10,6 +10,7 @@ use super::damage::{Damage, IntegrityCheck};
 use super::file::{PageReader, Snapshot};
 use super::format::{self, ELEMENT_SIZE, HEADER_SIZE, LeafElement, PageHeader, PageId, PageKind};
 use super::mvcc::{KeyValue, RevisionKey};
+use crate::model::Order;
 use crate::os::activity::Activity;
 
 /// A large tree is split into so many groups of subtrees, because subtrees differ in size and each thread
@@ -199,7 +200,7 @@ impl<'a> TreeWalker<'a> {
     /// Returns the first [`MAX_DAMAGES`], sorted by page.
     pub(crate) fn into_damages(self) -> Vec<Damage> {
         let mut damages = self.damages.into_inner().unwrap_or_else(PoisonError::into_inner);
-        damages.sort_by(|a, b| (a.page, a).cmp(&(b.page, b)));
+        damages.order_by(|a, b| (a.page, a).cmp(&(b.page, b)));
         damages.dedup();
         damages
     }

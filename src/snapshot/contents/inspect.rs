@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use itertools::Itertools;
 use serde::Serialize;
 
 use super::defrag_estimate::DefragEstimate;
@@ -11,7 +10,7 @@ use super::newest_changes::NewestChanges;
 use super::page_map::PageMap;
 use crate::model::keys::{has_api_server_format, namespace_root, resource_name};
 use crate::model::text::printable;
-use crate::model::{Bytes, Revision};
+use crate::model::{Bytes, Ordered, Revision};
 use crate::snapshot::bbolt::damage::Damage;
 use crate::snapshot::bbolt::file::Snapshot;
 use crate::snapshot::bbolt::format::{PageHeader, PageId, PageKind};
@@ -150,13 +149,13 @@ pub fn inspect(snapshot: &Snapshot) -> Result<SnapshotContents, Damage> {
         leases: buckets.iter().find(|b| b.name == "lease").map_or(0, |b| b.entries),
         buckets,
         page_size,
-        pages: pages.sorted_by_key(|p| std::cmp::Reverse(p.pages)).collect(),
+        pages: pages.ordered_by_key(|p| std::cmp::Reverse(p.pages)).collect(),
         free_pages: snapshot.pages() - used,
         size: snapshot.used_size(),
         in_use: Bytes(page_size.saturating_mul(used)),
         after_defragmentation: Bytes(page_size.saturating_mul(defragmented)),
         after_compaction: Bytes(page_size.saturating_mul(compacted)),
-        prefixes: prefixes.sorted_by(|a, b| (b.bytes, &a.prefix).cmp(&(a.bytes, &b.prefix))).collect(),
+        prefixes: prefixes.ordered_by(|a, b| (b.bytes, &a.prefix).cmp(&(a.bytes, &b.prefix))).collect(),
         map,
         ..total.contents
     })

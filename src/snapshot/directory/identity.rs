@@ -19,7 +19,7 @@ use itertools::Itertools;
 
 use super::listing::SavedSnapshot;
 use crate::model::text::printable;
-use crate::model::{ClusterId, KeyRecord, MemberId};
+use crate::model::{ClusterId, KeyRecord, MemberId, Ordered};
 use crate::snapshot::bbolt::damage::Damage;
 use crate::snapshot::bbolt::file::Snapshot;
 use crate::snapshot::bbolt::lookup::last_entry;
@@ -95,7 +95,7 @@ pub fn mark_shared_ids(saved: &mut [SavedSnapshot]) -> Vec<String> {
 
 /// Returns the snapshots of each cluster id and name, the oldest first.
 fn by_cluster(saved: &[SavedSnapshot]) -> impl Iterator<Item = Vec<&SavedSnapshot>> {
-    let by_time = saved.iter().filter(|s| !s.is_damaged).sorted_by_key(|s| s.taken_at);
+    let by_time = saved.iter().filter(|s| !s.is_damaged).ordered_by_key(|s| s.taken_at);
     by_time.filter_map(|s| Some((s.metadata.as_ref()?.cluster(), s))).into_group_map().into_values()
 }
 

@@ -23,7 +23,7 @@ use super::hold::{HeldSnapshot, Hold};
 use super::metadata::{SnapshotMetadata, Verification, is_in_future};
 use super::placement::OldFile;
 use super::rollback::RollbackPoint;
-use crate::model::{Bytes, ClusterId, Revision};
+use crate::model::{Bytes, ClusterId, Order, Revision};
 use crate::os::Directory;
 use crate::os::files::directory_of;
 use crate::snapshot::bbolt::compression::{Compression, has_snapshot_header};
@@ -198,7 +198,7 @@ pub(super) fn list_in(directory: &Directory) -> io::Result<DirectoryListing> {
             listing.snapshots.push(read_saved(directory, path, &stat));
         }
     }
-    listing.snapshots.sort_by(|a, b| (b.taken_at, &b.path).cmp(&(a.taken_at, &a.path)));
+    listing.snapshots.order_by(|a, b| (b.taken_at, &b.path).cmp(&(a.taken_at, &a.path)));
     listing.partial_files.sort();
     Ok(listing)
 }

@@ -37,6 +37,7 @@ use super::listing::{SavedSnapshot, read_snapshot_in};
 use super::metadata::{SnapshotMetadata, Verification};
 use super::partial_file::{MIN_PARTIAL_FILE_AGE, remove_partial_file};
 use super::replace::remove_hidden_files;
+use crate::model::Order;
 use crate::os::Directory;
 use crate::snapshot::bbolt::compression::is_compressed;
 use crate::snapshot::bbolt::damage::{Damage, SnapshotError};
@@ -146,7 +147,7 @@ pub fn apply_retention(saved: &[SavedSnapshot], policy: RetentionPolicy) -> Vec<
 }
 
 fn keep_in_cluster(mut entries: Vec<&mut RetentionEntry<'_>>, policy: RetentionPolicy) {
-    entries.sort_by_key(|entry| Reverse(entry.snapshot.taken_at));
+    entries.order_by_key(|entry| Reverse(entry.snapshot.taken_at));
     if let Some(reason) = reason_to_keep_all(&entries) {
         for entry in entries {
             entry.keep(reason);
@@ -222,7 +223,7 @@ fn keep_verified(verified: &mut [&mut RetentionEntry<'_>], policy: RetentionPoli
         keep_last(verified, policy.last);
     }
 
-    verified.sort_by_key(|entry| Reverse(entry.snapshot.position()));
+    verified.order_by_key(|entry| Reverse(entry.snapshot.position()));
     if !is_newest_highest {
         verified[0].keep(KeepReason::HighestRevision);
     }

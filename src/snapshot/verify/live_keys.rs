@@ -62,6 +62,7 @@ impl LiveKeys {
     }
 }
 
+#[cfg_attr(not(test), expect(clippy::disallowed_methods, reason = "the list can have millions of items"))]
 fn keep_last_changes(list: &mut Vec<u64>) {
     // The sort is stable, so the changes of a key stay in their order.
     list.sort_by_key(|entry| entry & !FLAGS);

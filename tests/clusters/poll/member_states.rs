@@ -1,9 +1,9 @@
 //! The verdict for clusters with network faults and alarms.
 
 use etcdtop::etcd::ConnectionOptions;
-use etcdtop::model::cluster::verdict::assess_cluster;
 use etcdtop::model::{AlarmKind, Bytes, Endpoint, MemberState, VerdictKind};
 use etcdtop::sandbox::SandboxOptions;
+use etcdtop_diagnosis::testing::assess_cluster;
 
 use crate::common::proxy::{FaultProxy, ProxyFault};
 use crate::common::run::{json, run};

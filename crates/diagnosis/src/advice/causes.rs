@@ -226,7 +226,7 @@ impl LogEntry {
 
 impl WarningGroup {
     /// Returns its message. A pattern with `*` is not for the user, so its cause stands for it.
-    pub fn describe_message(&self) -> String {
+    pub(crate) fn describe_message(&self) -> String {
         match self.cause {
             Some(cause) if cause != Cause::Internal && self.message.raw().contains('*') => {
                 cause.row().text.clone()
@@ -237,13 +237,13 @@ impl WarningGroup {
 }
 
 /// Returns the next step for a member whose OOM kill the kernel or the kubelet has reported.
-pub fn more_memory_advice() -> NextStep {
+pub(crate) fn more_memory_advice() -> NextStep {
     Cause::OutOfMemory.repair(&Installation::default()).map_or_default(Change::measured)
 }
 
 /// Returns the steps for [`Cause::MemberListDiffers`] where etcdtop has not compared the two lists.
 /// The cluster has answered the member, so it needs no recovery.
-pub fn member_list_advice(installation: &Installation) -> NextStep {
+pub(crate) fn member_list_advice(installation: &Installation) -> NextStep {
     let compare = harmless!("compare the member list with the peer URLs that the new member starts with")
         .by_shell("etcdtop member list")
         .on("a member that runs");

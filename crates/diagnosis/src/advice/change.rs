@@ -58,7 +58,7 @@ impl Change {
     }
 
     /// See [`NextStep::by_offline`].
-    pub fn by_offline(self, arguments: impl Into<String>) -> Self {
+    pub(crate) fn by_offline(self, arguments: impl Into<String>) -> Self {
         Self(self.0.by_offline(arguments))
     }
 

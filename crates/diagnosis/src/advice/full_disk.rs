@@ -68,7 +68,7 @@ fn empty_log(name: &str, path: &Path) -> NextStep {
 }
 
 /// Returns the steps for the full disk with `directory`, if etcdtop has not searched it.
-pub fn advise_on_unsearched_disk(directory: &Path) -> NextStep {
+pub(crate) fn advise_on_unsearched_disk(directory: &Path) -> NextStep {
     let disk = format!("\"$(stat -c %m {})\"", quoted_path(directory));
     advise_without_files(&disk).then(harmless!("delete no file of the db or the WAL"))
 }

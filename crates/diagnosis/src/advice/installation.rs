@@ -165,7 +165,7 @@ impl Installation {
     }
 
     /// Returns the step that shows etcd's log.
-    pub fn log_advice(&self) -> NextStep {
+    pub(crate) fn log_advice(&self) -> NextStep {
         self.steps((self.row().read_log)(), &[]).with_id(StepId::ReadLog)
     }
 }

@@ -10,7 +10,7 @@ use crate::model::installation::InstallationKind;
 use crate::model::units::short_duration;
 use crate::model::{Bytes, ClusterEvidence, Endpoint, MemberView, Sentence, sentence};
 
-pub const IGNORE_PROBE_FLAG: &str = "--ignore-liveness-probe";
+pub(crate) const IGNORE_PROBE_FLAG: &str = "--ignore-liveness-probe";
 
 impl ClusterEvidence {
     /// Returns the problem if even the shortest expected stall of a member outlasts its liveness probe.
@@ -49,7 +49,7 @@ impl ClusterEvidence {
     }
 }
 
-pub fn raise_probe() -> NextStep {
+pub(crate) fn raise_probe() -> NextStep {
     Change::new("raise failureThreshold of the livenessProbe on each member in turn, or it kills etcd during the defragmentation").measured()
 }
 
@@ -61,7 +61,7 @@ pub fn advise_on_probe() -> NextStep {
 }
 
 /// `arguments` are those of etcdtop without the flag. `None` stands for the command that the user has run.
-pub fn ignore_probe(arguments: Option<&str>) -> NextStep {
+pub(crate) fn ignore_probe(arguments: Option<&str>) -> NextStep {
     let step = match arguments {
         Some(arguments) => Change::new("accept that etcd may be killed")
             .by_etcdtop(format!("{arguments} {IGNORE_PROBE_FLAG}")),

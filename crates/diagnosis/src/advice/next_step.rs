@@ -276,7 +276,7 @@ impl NextStep {
 
     /// Gives the last step a command of etcdtop that connects to no cluster.
     #[must_use]
-    pub fn by_offline(self, arguments: impl Into<String>) -> Self {
+    pub(crate) fn by_offline(self, arguments: impl Into<String>) -> Self {
         self.by(Means::Offline(arguments.into()))
     }
 

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use itertools::Itertools;
 use jiff::Timestamp;
 
 use super::finding::{Finding, FindingKey};
@@ -17,7 +16,7 @@ use super::verdict::first_advice;
 use crate::model::cluster::fleet::ClusterSummary;
 use crate::model::cluster::verdict::assess_cluster;
 use crate::model::units::time_between;
-use crate::model::{ClusterEvidence, Event, Verdict, VerdictKind};
+use crate::model::{ClusterEvidence, Event, Ordered, Verdict, VerdictKind};
 
 /// Screens show a finding for this long after its end, and plans warn of it.
 const JUST_ENDED: Duration = Duration::from_mins(5);
@@ -144,7 +143,7 @@ pub(super) fn select_just_ended(ended: &[Finding], lasting: &[Finding], now: Tim
         .filter(|f| is_new(f) && !f.can_wait)
         .filter(|old| !lasting.iter().any(|f| f.key == old.key && f.severity >= old.severity))
         .cloned()
-        .sorted_by_key(|f| Reverse((f.is_problem(), f.life.last_at())))
+        .ordered_by_key(|f| Reverse((f.is_problem(), f.life.last_at())))
         .collect();
     fold_ended_outages(&mut selected);
     selected

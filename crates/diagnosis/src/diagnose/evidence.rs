@@ -91,7 +91,7 @@ impl<'a> RuleInput<'a> {
     }
 
     /// Returns the current metrics of all members.
-    pub fn fresh_metrics(&self) -> impl Iterator<Item = &'a MetricsSample> {
+    pub(crate) fn fresh_metrics(&self) -> impl Iterator<Item = &'a MetricsSample> {
         self.evidence.members.iter().filter_map(|m| self.fresh(m))
     }
 
@@ -101,7 +101,7 @@ impl<'a> RuleInput<'a> {
     }
 
     /// Returns the sizes of keys, if the user has measured them lately.
-    pub fn current_sizes(&self) -> Option<&'a KeySizes> {
+    pub(crate) fn current_sizes(&self) -> Option<&'a KeySizes> {
         const MAX_KEY_SIZES_AGE: Duration = Duration::from_mins(15);
         self.sources.key_sizes.filter(|sizes| time_between(sizes.at, self.evidence.at) <= MAX_KEY_SIZES_AGE)
     }

@@ -28,7 +28,7 @@ pub struct JudgedLog<'a> {
 
 impl<'a> JudgedLog<'a> {
     /// The inspection of a member that is not healthy needs no process, and is repeated more often.
-    pub fn from_member(input: &'a RuleInput<'a>, m: &'a MemberView) -> Option<Self> {
+    pub(crate) fn from_member(input: &'a RuleInput<'a>, m: &'a MemberView) -> Option<Self> {
         if input.sources.is_lab {
             return None;
         }
@@ -44,7 +44,7 @@ impl<'a> JudgedLog<'a> {
         Some(Self { input, member: Some(m), name, report, read_at })
     }
 
-    pub fn from_named_file(input: &'a RuleInput<'a>) -> Option<Self> {
+    pub(crate) fn from_named_file(input: &'a RuleInput<'a>) -> Option<Self> {
         if !input.evidence.members.is_empty() {
             return None;
         }
@@ -111,7 +111,7 @@ impl<'a> JudgedLog<'a> {
     }
 
     /// Returns its member in the timeline.
-    pub fn member_key(&self) -> MemberKey {
+    pub(crate) fn member_key(&self) -> MemberKey {
         self.member.map_or_else(|| MemberKey::Label(self.name.clone()), MemberKey::of)
     }
 
@@ -120,12 +120,12 @@ impl<'a> JudgedLog<'a> {
     }
 }
 
-pub const fn is_lost_peer(cause: Cause) -> bool {
+pub(crate) const fn is_lost_peer(cause: Cause) -> bool {
     matches!(cause, Cause::PeerRefuses | Cause::PeerUnreachable | Cause::PeerLost)
 }
 
 /// Returns whether a client needs another URL, CA or certificate.
-pub const fn is_rejected_client(cause: Cause) -> bool {
+pub(crate) const fn is_rejected_client(cause: Cause) -> bool {
     matches!(
         cause,
         Cause::ClientScheme

@@ -25,7 +25,7 @@ use crate::model::log::{Cause, LogEvent, LogReport, Tally};
 use crate::model::metrics::RECENT;
 use crate::model::units::{age, latency, time_between};
 use crate::model::{
-    ClusterEvidence, ClusterView, Event, EventKind, MemberView, Part, Sentence, Severity, TimeSpan,
+    ClusterEvidence, ClusterView, Event, EventKind, MemberView, Order, Part, Sentence, Severity, TimeSpan,
     UntrustedText,
 };
 
@@ -102,7 +102,7 @@ pub fn list_recent_events(diagnosis: &Diagnosis, history: &ClusterHistory) -> Ve
     all.extend(from_defragmentations(evidence, history));
     all.extend(from_counters(evidence, history, signals, &ended));
     all.retain(|event| time_between(event.at, evidence.at) <= RECENT);
-    all.sort_by_key(|event| event.at);
+    all.order_by_key(|event| event.at);
     fold_repeats(all)
 }
 

@@ -83,25 +83,25 @@ pub struct Throttle<T> {
 
 impl MemberHost {
     /// Returns the lower of `memory.max` and `memory.high`.
-    pub fn lowest_memory_limit(&self) -> HostValue<Option<Bytes>> {
+    pub(crate) fn lowest_memory_limit(&self) -> HostValue<Option<Bytes>> {
         let high = self.throttles.memory.as_ref().map(|high| high.limit);
         Ok(self.memory_limit?.into_iter().chain(high).min())
     }
 
     /// Returns a text such as `512 MiB, 400 MiB (memory.high)`, or `None` without a known limit.
-    pub fn describe_memory_limits(&self) -> Option<String> {
+    pub(crate) fn describe_memory_limits(&self) -> Option<String> {
         let max = self.memory_limit.ok()?.map(|limit| limit.to_string());
         let high = self.throttles.memory.as_ref().map(|high| format!("{} (memory.high)", high.limit));
         max.into_iter().chain(high).reduce(|max, high| format!("{max}, {high}"))
     }
 
-    pub fn describe_io_limit(&self) -> Option<String> {
+    pub(crate) fn describe_io_limit(&self) -> Option<String> {
         Some(format!("{} (io.max)", self.throttles.io.as_ref()?.limit))
     }
 }
 
 /// etcd keeps this many of its files for its data and its peers.
-pub const RESERVED_FILES: u64 = 150;
+pub(crate) const RESERVED_FILES: u64 = 150;
 
 /// The number of open files of a process, and its limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -18,6 +18,7 @@ use super::ids::{Bytes, MemberId, Term};
 use super::installation::InstallationKind;
 use super::text::UntrustedText;
 use super::{Part, Sentence, sentence};
+use crate::model::Ordered;
 use entry::{LogEntry, SlowRequests};
 
 /// What one member has logged. Its texts are short, and have no token or password.
@@ -157,7 +158,8 @@ impl LogReport {
     pub fn last_entries(&self, filter: impl Fn(&LogEntry) -> bool) -> Vec<&LogEntry> {
         const MAX_ENTRIES: usize = 4;
         let entries = self.entries.iter().map(AsRef::as_ref).filter(|entry: &&LogEntry| filter(entry));
-        let newest = entries.sorted_by_key(|entry| entry.last_at).rev().unique_by(|entry| entry.pattern_hash);
+        let newest =
+            entries.ordered_by_key(|entry| entry.last_at).rev().unique_by(|entry| entry.pattern_hash);
         let mut entries = newest.take(MAX_ENTRIES).collect_vec();
         entries.reverse();
         entries

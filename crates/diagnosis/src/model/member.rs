@@ -254,7 +254,7 @@ const EXPIRES_SOON: Duration = Duration::from_hours(30 * 24);
 
 /// Returns the time left below which a certificate with this `life` is a finding.
 /// Tools renew a short one when a third of its life is left.
-pub fn expiry_warning_time(life: Duration) -> Duration {
+pub(crate) fn expiry_warning_time(life: Duration) -> Duration {
     EXPIRES_SOON.min(life / 4)
 }
 

@@ -139,7 +139,7 @@ impl MetricsSample {
     }
 
     /// Returns the number of streams that clients hold for watches and leases.
-    pub fn open_streams(&self) -> u64 {
+    pub(crate) fn open_streams(&self) -> u64 {
         let ended = self
             .methods
             .iter()
@@ -314,7 +314,7 @@ impl Histogram {
 
     /// One or two slow calls do not change it. The result is `None` with fewer than three calls.
     #[allow(clippy::cast_precision_loss)] // counts of observations
-    pub fn third_slowest(&self) -> Option<Duration> {
+    pub(crate) fn third_slowest(&self) -> Option<Duration> {
         // Half a rank lower, so that rounding does not lead into the next bucket.
         let below = self.count().checked_sub(3)? as f64 + 0.5;
         self.quantile(below / self.count() as f64)

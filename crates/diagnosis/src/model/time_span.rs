@@ -55,7 +55,7 @@ impl TimeSpan {
     }
 
     #[must_use]
-    pub fn shifted(self, by: SignedDuration) -> Self {
+    pub(crate) fn shifted(self, by: SignedDuration) -> Self {
         Self::new(shift_time(self.earliest, by), shift_time(self.latest, by))
     }
 }

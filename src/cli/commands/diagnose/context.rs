@@ -8,7 +8,7 @@ use crate::cli::output::{TextReport, Tone};
 use crate::diagnose::Finding;
 use crate::diagnose::host_rows::{HostRow, Topic, host_rows};
 use crate::model::installation::InstallationKind;
-use crate::model::{ClusterEvidence, Event, MemberState, MemberView, TimeSpan, VerdictKind};
+use crate::model::{ClusterEvidence, Event, MemberState, MemberView, Order, Ordered, TimeSpan, VerdictKind};
 
 const MAX_EVENTS: usize = 3;
 const MAX_KERNEL_MESSAGES: usize = 3;
@@ -54,7 +54,7 @@ pub(super) fn add_hosts(
     let mut names = Vec::new();
     let evidence = report.evidence();
     let main = main_member(evidence, report.findings());
-    for m in evidence.members.iter().sorted_by_key(|m| Some(*m) != main) {
+    for m in evidence.members.iter().ordered_by_key(|m| Some(*m) != main) {
         let is_main = Some(m) == main;
         let mut rows = host_rows(evidence, report.signals(), report.findings(), m, &TimeZone::UTC);
         if !explain {
@@ -100,7 +100,7 @@ fn main_member<'a>(evidence: &'a ClusterEvidence, findings: &[Finding]) -> Optio
     let worst = findings.first().filter(|f| f.is_problem()).map_or_default(|f| f.rows(evidence));
     let mut candidates =
         evidence.members.iter().filter(|m| evidence.is_local(m) || m.state.is_responding()).collect_vec();
-    candidates.sort_by_key(|m| (!worst.contains(m), !evidence.is_local(m), m.id != evidence.leader));
+    candidates.order_by_key(|m| (!worst.contains(m), !evidence.is_local(m), m.id != evidence.leader));
     candidates.first().copied()
 }
 

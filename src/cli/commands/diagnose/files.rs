@@ -27,7 +27,7 @@ use crate::model::installation::InstallationKind;
 use crate::model::log::entry::LogEntry;
 use crate::model::log::{LogEvent, LogReport, Tally};
 use crate::model::units::{latency, quantity};
-use crate::model::{ClusterEvidence, Severity, UntrustedText};
+use crate::model::{ClusterEvidence, Order, Severity, UntrustedText};
 use crate::os::activity::Activity;
 
 #[derive(Serialize)]
@@ -108,7 +108,7 @@ pub(super) fn run(global: &GlobalArgs, args: &DiagnoseArgs) -> Result<Exit> {
     let doubts = find_doubts(&logs);
     let has_doubt = !doubts.is_empty();
     evidence.extend(doubts);
-    findings.sort_by_key(|f| Reverse(f.severity));
+    findings.order_by_key(|f| Reverse(f.severity));
     let worst = findings.first().filter(|f| f.is_problem());
     let (status, tone) = match worst.map(|f| f.severity) {
         Some(severity) => (severity.into(), severity.into()),

@@ -5,7 +5,6 @@ use std::iter::once;
 
 use color_eyre::Result;
 use color_eyre::eyre::{bail, ensure};
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::cli::runtime::DIRECTORY_TIMEOUT;
@@ -18,6 +17,7 @@ use crate::ops::journal::{Journal, JournalLine, JournalWriter, current_user, his
 use crate::ops::outcome::{OperationOutcome, StepOutcome, StepStats};
 use crate::ops::plan::PlanRequest;
 use crate::ops::plan::planner::{self, PlanInput};
+use crate::os::task::spawn_blocking;
 use crate::poll::PollHandle;
 use crate::poll::hash_check::run_hash_check;
 

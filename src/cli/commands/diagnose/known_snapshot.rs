@@ -1,6 +1,5 @@
 //! Reads the snapshots of a cluster for the rules.
 
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::cli::runtime::DIRECTORY_TIMEOUT;
@@ -8,6 +7,7 @@ use crate::config::{Settings, snapshot_dir, state_directory};
 use crate::model::ClusterEvidence;
 use crate::ops::journal::history;
 use crate::ops::{KnownSnapshot, SnapshotLister, context_of, find_restore_candidates};
+use crate::os::task::spawn_blocking;
 
 /// Looks in the snapshot directory and in the journal, as the checks of a plan do.
 pub async fn latest_snapshot(

@@ -8,7 +8,7 @@ use crate::diagnose::readings::Reading;
 use crate::diagnose::signals::{Signal, Subject};
 use crate::diagnose::{Finding, MemberKey, Unit};
 use crate::model::text::wrap;
-use crate::model::{ClusterView, Severity};
+use crate::model::{ClusterView, Ordered, Severity};
 
 /// A narrower column of titles is hard to read.
 const MIN_TITLE_WIDTH: usize = 16;
@@ -73,7 +73,7 @@ pub(super) fn compare_with_others(signals: &[Reading], f: &Finding) -> Option<St
 fn by_row<'a>(view: &ClusterView, signals: &'a [Reading]) -> Vec<Vec<&'a Reading>> {
     let mut rows = Vec::new();
     for of_signal in signals.chunk_by(|a, b| a.signal.name == b.signal.name) {
-        let by_subject = of_signal.iter().sorted_by_cached_key(|r| r.subject_label(view)).collect_vec();
+        let by_subject = of_signal.iter().ordered_by_cached_key(|r| r.subject_label(view)).collect_vec();
         rows.extend(by_subject.chunk_by(|a, b| a.subject == b.subject).map(<[_]>::to_vec));
     }
     rows

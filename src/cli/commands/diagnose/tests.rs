@@ -12,7 +12,7 @@ use crate::cli::args::Cli;
 use crate::cli::output::{StreamStyle, TextReport};
 use crate::dashboard::state::Keymap;
 use crate::diagnose::{Diagnoser, Finding, FindingKind, OutageRole, Sources};
-use crate::model::{ClusterEvidence, ConnectionFlags, Severity, Verdict, VerdictKind};
+use crate::model::{ClusterEvidence, ConnectionFlags, Severity, VerdictKind};
 use crate::testing::recorded_states::{NAMES, STATES, recorded_states, recorded_views};
 use crate::testing::{cluster_without_findings, free_disk, host_usage, with_host, with_names};
 
@@ -153,7 +153,10 @@ fn finding(severity: Severity, name: &str) -> Finding {
 fn printed_parts(findings: &[Finding], explain: bool) -> String {
     let keys = Keymap::default();
     let is_critical = findings[0].severity == Severity::Critical;
-    let verdict = Verdict::new(if is_critical { VerdictKind::Critical } else { VerdictKind::Warning }, "");
+    let verdict = crate::testing::test_verdict(
+        if is_critical { VerdictKind::Critical } else { VerdictKind::Warning },
+        "",
+    );
     let report = DiagnosisReport::new(
         &keys,
         crate::diagnose::Diagnosis::example(cluster_without_findings(1), verdict, findings.to_vec()),
@@ -200,7 +203,7 @@ fn start_of_the_observation_is_not_the_start_of_a_problem() {
     {
         let mut findings = vec![finding(Severity::Warning, "w")];
         findings[0].since = Some(ago(seconds));
-        let verdict = Verdict::new(VerdictKind::Warning, "");
+        let verdict = crate::testing::test_verdict(VerdictKind::Warning, "");
         let mut report =
             DiagnosisReport::new(&keys, crate::diagnose::Diagnosis::example(view.clone(), verdict, findings));
         report.observed_since = Some(ago(6));
@@ -236,7 +239,7 @@ fn commands_of_findings_exist() {
 #[test]
 fn first_line_does_not_blame_a_warning_for_a_worse_verdict() {
     let keys = Keymap::default();
-    let verdict = Verdict::new(VerdictKind::Degraded, "m3 is starting");
+    let verdict = crate::testing::test_verdict(VerdictKind::Degraded, "m3 is starting");
     let findings = vec![finding(Severity::Warning, "w")];
     let report = DiagnosisReport::new(
         &keys,

@@ -10,6 +10,7 @@ use tempfile::TempDir;
 use crate::cli::exit::Exit;
 use crate::cli::headless::metrics::{self, escape};
 use crate::config::journal_directory;
+use crate::model::Ordered;
 use crate::os::{PathRule, files};
 
 pub(super) struct FleetMetrics {
@@ -41,7 +42,7 @@ impl FleetMetrics {
     /// Each result has its context, the context whose process has saved for it, and the exit code.
     pub(super) fn join<'a>(self, results: impl Iterator<Item = (&'a str, &'a str, Exit)>) {
         let mut text = String::new();
-        for (context, saved_by, exit) in results.sorted_by_key(|(context, ..)| *context) {
+        for (context, saved_by, exit) in results.ordered_by_key(|(context, ..)| *context) {
             let old = &self.old[saved_by].1;
             let new = match self.file_of(saved_by).and_then(|own| metrics::read(&own).ok()) {
                 Some(new) if new != *old => new,

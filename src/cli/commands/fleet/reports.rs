@@ -31,7 +31,7 @@ use crate::dashboard::state::Keymap;
 use crate::etcd::ConnectionOptions;
 use crate::model::cluster::fleet::{ClusterSummary, ContextStatus, FleetSummary, NOT_IN_METRICS};
 use crate::model::units::{age, latency, percent, time_between};
-use crate::model::{ClusterEvidence, Verdict, VerdictKind};
+use crate::model::{ClusterEvidence, Order, Verdict, VerdictKind};
 use crate::prometheus::{FleetDiagnosis, PrometheusError, ScrapedFleet};
 
 const MAX_PARALLEL: usize = 16;
@@ -277,7 +277,8 @@ fn run_for_all(
         }
         Ok(())
     })?;
-    results.sort_by(|a, b| b.status().rank().cmp(&a.status().rank()).then_with(|| a.context.cmp(&b.context)));
+    results
+        .order_by(|a, b| b.status().rank().cmp(&a.status().rank()).then_with(|| a.context.cmp(&b.context)));
     match output {
         OutputFormat::Table => print_table(&results, format, prometheus.is_some())?,
         OutputFormat::Json => print_json(&FleetReport { contexts: &results })?,

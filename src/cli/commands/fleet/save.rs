@@ -29,6 +29,7 @@ use crate::cli::output::{self, format_revision, or_dash, print, print_json, tabl
 use crate::cli::runtime::{run_async, wait_for_end};
 use crate::config::{FleetContext, FleetContexts, OutputFormat};
 use crate::etcd::ConnectionOptions;
+use crate::model::{Order, Ordered};
 use crate::os::programs;
 use crate::os::signals::Signals;
 use crate::snapshot::{RetentionPolicy, SnapshotMetadata};
@@ -122,7 +123,7 @@ pub fn run(global: &GlobalArgs, args: &SaveArgs) -> Result<Exit> {
     if let Some(metrics) = metrics {
         metrics.join(saved.iter().map(|s| (s.context.as_str(), s.saved_by.as_str(), s.exit)));
     }
-    saved.sort_by(|a, b| b.exit.rank().cmp(&a.exit.rank()).then_with(|| a.context.cmp(&b.context)));
+    saved.order_by(|a, b| b.exit.rank().cmp(&a.exit.rank()).then_with(|| a.context.cmp(&b.context)));
     match format {
         OutputFormat::Table => {
             let head = ["CONTEXT", "RESULT", "SIZE", "REVISION", "VERIFIED", "FILE OR REASON"];
@@ -225,9 +226,10 @@ fn group_twins(contexts: Vec<FleetContext>) -> Vec<Vec<FleetContext>> {
         Ok(settings) if !settings.twin_contexts.is_empty() => (settings.twin_contexts[0].clone(), true),
         _ => (context.name.clone(), false),
     });
-    let mut groups = groups.into_values().sorted_by_key(|twins| twins[0].name.clone()).collect_vec();
+    let mut groups = groups.into_values().ordered_by_key(|twins| twins[0].name.clone()).collect_vec();
     for twins in &mut groups {
-        twins.sort_by_key(|context| context.settings.as_ref().is_ok_and(|settings| settings.read_only.value));
+        twins
+            .order_by_key(|context| context.settings.as_ref().is_ok_and(|settings| settings.read_only.value));
     }
     groups
 }

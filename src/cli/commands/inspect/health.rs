@@ -269,6 +269,7 @@ impl Health {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::test_verdict as verdict;
 
     fn member(healthy: bool) -> MemberHealth {
         let error = (!healthy).then(|| "linearizable read: permission denied".to_owned());
@@ -284,8 +285,7 @@ mod tests {
     #[test]
     fn narrow_terminal_has_each_error_once() {
         for kind in [VerdictKind::Healthy, VerdictKind::Degraded] {
-            let verdict = Verdict { kind, headline: String::new(), reason: "".into() };
-            let text = format(verdict, vec![member(false)], Some(50));
+            let text = format(verdict(kind, ""), vec![member(false)], Some(50));
             assert!(text.lines().all(|line| line.len() <= 50), "{text}");
             assert_eq!(text.matches("denied").count(), 1, "{text}");
         }
@@ -298,7 +298,7 @@ mod tests {
             for (index, error) in errors.iter().enumerate() {
                 view = crate::testing::with_state(view, index, MemberState::Refused, error);
             }
-            let verdict = crate::model::cluster::verdict::assess_cluster(&view);
+            let verdict = crate::testing::assess_cluster(&view);
             let members = view.members.iter().map(MemberHealth::new).collect();
             let health = Health { verdict, members, evidence: Arc::new(view), findings: Vec::new() };
             let text = health.format_table("prod", Some(40)).render(StreamStyle::default());
@@ -308,11 +308,6 @@ mod tests {
 
     #[test]
     fn first_line_is_the_status() {
-        let verdict = |kind: VerdictKind, reason: &str| Verdict {
-            kind,
-            headline: kind.as_str().to_owned(),
-            reason: reason.into(),
-        };
         let cases = [
             ([true, true], verdict(VerdictKind::Healthy, "")),
             ([true, false], verdict(VerdictKind::Degraded, "m1 does not respond")),

@@ -18,7 +18,7 @@ use crate::diagnose::upgrade::{UpgradeCheck, UpgradeEvidence, check_upgrade, def
 use crate::keys::{KeyReader, TempDirectories};
 use crate::model::cluster::upgrade::members_below;
 use crate::model::version::{MinorVersion, Release};
-use crate::model::{ClusterId, ConnectionFlags, MemberView, Severity, UntrustedText};
+use crate::model::{ClusterId, ConnectionFlags, MemberView, Ordered, Severity, UntrustedText};
 use crate::ops::SnapshotLister;
 
 #[derive(Args, Debug)]
@@ -110,7 +110,7 @@ impl UpgradeReport {
         for what in &self.not_visible {
             out.more(format!("- {what}"));
         }
-        for f in self.checks.iter().flat_map(|c| &c.findings).sorted_by_key(|f| f.severity) {
+        for f in self.checks.iter().flat_map(|c| &c.findings).ordered_by_key(|f| f.severity) {
             out.empty_line();
             out.row(f.severity, f.severity.as_str(), &f.line);
             for line in &f.evidence {

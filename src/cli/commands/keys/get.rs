@@ -6,7 +6,6 @@ use std::ffi::OsString;
 use clap::Args;
 use color_eyre::Result;
 use color_eyre::eyre::bail;
-use itertools::Itertools;
 
 use crate::advice::grant::GrantedKeys;
 use crate::cli::connect::{
@@ -23,7 +22,7 @@ use crate::keys::KeysError;
 use crate::kubernetes::KeyDetails;
 use crate::model::keys::history::{KeyChange, KeyHistory};
 use crate::model::keys::record::StoredKey;
-use crate::model::{AlarmKind, ClusterView, MemberView};
+use crate::model::{AlarmKind, ClusterView, MemberView, Ordered};
 use crate::ops::journal;
 
 #[derive(Args, Debug)]
@@ -87,7 +86,7 @@ async fn read<T>(
     let different = history.unwrap_or_default().different_data;
     let is_different =
         |m: &MemberView| view.has_different_data(m) || m.id.is_some_and(|id| different.contains(&id));
-    let members = view.responding().sorted_by_key(|m| {
+    let members = view.responding().ordered_by_key(|m| {
         (is_different(m), Reverse(m.status.as_ref().map(|s| (s.revision, m.id == view.leader))))
     });
     let mut errors = Vec::new();

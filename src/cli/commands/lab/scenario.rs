@@ -24,6 +24,7 @@ use crate::lab::course::CourseProgress;
 use crate::lab::session::{LabSession, SessionOptions};
 use crate::lab::view::{CoachView, ScenarioState};
 use crate::os::signals::Signals;
+use crate::os::task::spawn;
 use crate::poll::PollOptions;
 
 const MAX_INTERVAL: Duration = Duration::from_secs(1);
@@ -79,8 +80,7 @@ impl<'a> ScenarioRunner<'a> {
                 started = Box::pin(self.start(&options)) => started?,
                 number = wait_for_end(signals) => return Ok((Exit::Signal(number), is_solved)),
             };
-            let saved =
-                progress.map(|file| tokio::spawn(save_progress(session.coach.clone(), file.to_owned())));
+            let saved = progress.map(|file| spawn(save_progress(session.coach.clone(), file.to_owned())));
             let exit =
                 Box::pin(show(&self.settings, &session, None, recorder, prometheus.as_ref(), signals)).await;
             drop(prometheus);

@@ -9,7 +9,6 @@ use color_eyre::Result;
 use color_eyre::eyre::{OptionExt, bail, ensure, eyre};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::rclone::{Remote, has_parameters, hide_secrets, without_parameters};
@@ -30,6 +29,7 @@ use crate::ops::operations::snapshot::copy::copy_snapshot;
 use crate::os::activity::Activity;
 use crate::os::blocking::call_with_timeout;
 use crate::os::signals::Signals;
+use crate::os::task::spawn_blocking;
 use crate::os::{programs, require_linux};
 use crate::snapshot::{
     DirectoryError, HeldSnapshot, HoldPolicy, NewSnapshot, PlacementReport, SnapshotMetadata, SnapshotOrigin,

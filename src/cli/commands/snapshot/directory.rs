@@ -24,7 +24,7 @@ use crate::host::HostFiles;
 use crate::model::host::repair::MAX_NAMED_HOLDS;
 use crate::model::text::quoted_path;
 use crate::model::units::{age, thousands, time_between};
-use crate::model::{Bytes, ClusterId, Revision};
+use crate::model::{Bytes, ClusterId, Order, Revision};
 use crate::ops::journal::history::read_all;
 use crate::ops::last_snapshots_elsewhere;
 use crate::ops::operations::snapshot::other_tools::distribution_snapshots;
@@ -173,7 +173,7 @@ pub(super) fn run_list(settings: &Settings, named: Option<&Path>) -> Result<Exit
     if named.is_none() {
         listing.snapshots.extend(last_snapshots_elsewhere(&journal_directory(), &directory));
         listing.snapshots.extend(distribution_snapshots(&HostFiles::this(), &directory));
-        listing.snapshots.sort_by_key(|s| std::cmp::Reverse(s.taken_at));
+        listing.snapshots.order_by_key(|s| std::cmp::Reverse(s.taken_at));
     }
     let rows: Vec<_> = listing.snapshots.iter().map(SnapshotRow::new).collect();
     print_rows(&rows, &directory, output_format(settings))?;

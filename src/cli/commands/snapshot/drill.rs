@@ -8,7 +8,6 @@ use clap::{Args, ValueHint};
 use color_eyre::Result;
 use color_eyre::eyre::{bail, eyre};
 use jiff::Timestamp;
-use tokio::task::spawn_blocking;
 
 use super::context::Context;
 use super::verify::print_damages;
@@ -23,6 +22,7 @@ use crate::config::{OutputFormat, Settings, parse_positive_duration, snapshot_di
 use crate::host::{HostFiles, describe_needed_token, stored_setups};
 use crate::os::programs;
 use crate::os::signals::Signals;
+use crate::os::task::spawn_blocking;
 use crate::sandbox::drill::{DrillError, DrillReport, drill};
 use crate::snapshot::{SnapshotMetadata, Verification, is_outdated, list, verify_and_store};
 

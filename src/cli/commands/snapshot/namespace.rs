@@ -20,6 +20,7 @@ use crate::config::OutputFormat;
 use crate::kubernetes::{
     DecodedObject, ExportNote, apply_position, export_object, reason_to_leave_out, to_yaml,
 };
+use crate::model::Order;
 use crate::model::text::printable_json;
 use crate::snapshot::ValueReader;
 use index::{IndexEntry, NamespaceIndex};
@@ -59,7 +60,7 @@ pub(super) fn run(args: &SnapshotGetArgs, namespace: &str, format: OutputFormat)
              --skip-unreadable"
         );
     }
-    selected.sort_by_key(|entry| apply_position(entry.resource));
+    selected.order_by_key(|entry| apply_position(entry.resource));
     exporter.print(&selected, format).wrap_err("the output is incomplete")?;
     note!("printed {}. Events are skipped", index.describe(selected.len()));
     report.print(&args.file, index.prefix());

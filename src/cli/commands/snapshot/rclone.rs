@@ -14,7 +14,7 @@ use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
 
 use crate::host::child::child_command;
-use crate::model::Bytes;
+use crate::model::{Bytes, Ordered};
 use crate::ops::operations::snapshot::copy::{COPY_DIFFERS, checksum, file_checksum};
 use crate::os::runner::{self, NO_LIMIT, Output, ProgramCall};
 use crate::os::{files, memory_file, programs};
@@ -171,7 +171,7 @@ pub(super) fn hide_secrets(message: &str, remote: &str) -> String {
         .filter(|part| part.len() > 2);
     let message = message.replace(parameters, HIDDEN);
     parts
-        .sorted_by_key(|part| Reverse(part.len()))
+        .ordered_by_key(|part| Reverse(part.len()))
         .fold(message, |message, part| message.replace(part, HIDDEN))
 }
 

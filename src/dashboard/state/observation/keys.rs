@@ -7,6 +7,7 @@ use itertools::Itertools;
 use jiff::Timestamp;
 
 use crate::kubernetes::KeyDetails;
+use crate::model::Ordered;
 use crate::model::keys::{
     GroupSizes, KeyCounts, KeyGroup, KeyLevel, KeyReport, KeySizes, Summable, WriteCounts, WriteReport,
 };
@@ -195,7 +196,7 @@ impl KeyData {
             largest,
             ..row
         });
-        let rows = rows.sorted_by_key(|row| std::cmp::Reverse(row.rank())).collect_vec();
+        let rows = rows.ordered_by_key(|row| std::cmp::Reverse(row.rank())).collect_vec();
         KeyTable { parent: Some(parent.clone()), title, rows }
     }
 }

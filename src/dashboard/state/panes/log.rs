@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use crate::dashboard::state::observation::Observation;
 use crate::model::cluster::event::EventKind;
 use crate::model::log::entry::{EntryLevel, LogEntry};
-use crate::model::{ClusterEvidence, Sentence, Severity, sentence};
+use crate::model::{ClusterEvidence, Order, Sentence, Severity, sentence};
 use crate::ops::journal::OperationOutcome;
 use crate::ops::plan::PlanId;
 
@@ -58,7 +58,7 @@ impl LogTable {
         if self.scope != LogScope::Etcdtop {
             self.add_lines(evidence, until);
         }
-        self.rows.sort_by_key(|row| row.at);
+        self.rows.order_by_key(|row| row.at);
     }
 
     fn add_own(&mut self, at: Timestamp, severity: Severity, text: Sentence, subject: LogSubject) {

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use crate::diagnose::MemberKey;
 use crate::diagnose::readings::{Aggregate, Reading};
 use crate::diagnose::signals::{Signal, all_signals};
+use crate::model::Order;
 
 /// A small terminal has rows for about these signals.
 const MAIN_SIGNALS: [&str; 9] = [
@@ -64,7 +65,7 @@ impl SignalTable {
             self.groups.insert(signal.name, group);
             rows.push(((group, Reverse((worst, is_main)), signal.layer), signal));
         }
-        rows.sort_by_key(|(place, _)| *place);
+        rows.order_by_key(|(place, _)| *place);
         self.order = rows.into_iter().map(|(_, signal)| signal).collect();
         let unusual = readings.iter().filter(|r| r.is_unusual() && !r.signal.is_of_cluster());
         self.unusual_members =

@@ -19,7 +19,7 @@ use crate::model::cluster::fleet::ContextRow;
 use crate::model::host::clients::ClientLoad;
 use crate::model::keys::KeyGroup;
 use crate::model::text::shell_quoted;
-use crate::model::{Bytes, MemberStatus, MemberView, Role};
+use crate::model::{Bytes, MemberStatus, MemberView, Order, Ordered, Role};
 use crate::snapshot::SavedSnapshot;
 
 /// The Overview has a row for this many members at 80x24.
@@ -75,7 +75,7 @@ impl<'a, R: ListRow + 'static> ShownRows<'a, R> {
         if state.screen.list() == list
             && let Some(column) = state.sort_column()
         {
-            rows.sort_by_cached_key(|row| row.sort_value(state, column));
+            rows.order_by_cached_key(|row| row.sort_value(state, column));
         }
         let position = selected.and_then(|key| rows.iter().position(|row| row.has_key(key)));
         // Without a selection, the cursor of the log follows the newest row.
@@ -98,7 +98,7 @@ impl State {
             _ => usize::MAX,
         };
         if members.len() > fitting {
-            members.sort_by_cached_key(|m| {
+            members.order_by_cached_key(|m| {
                 let severity = worst_problem_of(self.shown.findings(), m).map(|finding| finding.severity);
                 let is_unusual = self.signals.unusual_members.contains(&MemberKey::of(m));
                 (m.role != Role::Leader, !m.state.has_problem(), Reverse(severity), !is_unusual)
@@ -135,7 +135,7 @@ impl State {
 
     /// Snapshots of other clusters come last.
     pub fn snapshots(&self) -> ShownRows<'_, SavedSnapshot> {
-        let saved = self.shown.snapshots.saved().iter().sorted_by_key(|s| self.is_of_other_cluster(s));
+        let saved = self.shown.snapshots.saved().iter().ordered_by_key(|s| self.is_of_other_cluster(s));
         ShownRows::new(self, ListId::Snapshots, saved)
     }
 

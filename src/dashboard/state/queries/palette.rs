@@ -2,6 +2,7 @@
 
 use crate::dashboard::state::dashboard_state::State;
 use crate::dashboard::state::keymap::{ACTIONS, Action, ActionId};
+use crate::model::Order;
 use crate::recording::playback::SeekTarget;
 
 #[derive(Clone, Debug)]
@@ -57,7 +58,7 @@ pub fn matches(state: &State, typed: &str) -> Vec<PaletteEntry> {
         }
     }
     found.extend(actions);
-    found.sort_by_key(|(kind, _)| *kind);
+    found.order_by_key(|(kind, _)| *kind);
     found.into_iter().map(|(_, entry)| entry).collect()
 }
 

@@ -10,7 +10,7 @@ use crate::advice::next_step::{Action, NextStep};
 use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::{ActionId, Screen, State, action_of};
 use crate::diagnose::{Finding, MemberKey};
-use crate::model::MemberView;
+use crate::model::{MemberView, Order};
 
 impl State {
     pub fn shown_steps(&self, finding: &Finding) -> NextStep {
@@ -80,7 +80,7 @@ impl State {
         let mut findings: Vec<_> =
             self.shown.findings().iter().chain(self.shown.diagnosis.just_ended()).collect();
         findings.retain(|f| self.screen != Screen::Keys || f.is_about_keys() || Some(&f.key) == opened);
-        findings.sort_by_key(|f| (Some(&f.key) != opened, f.can_wait));
+        findings.order_by_key(|f| (Some(&f.key) != opened, f.can_wait));
         findings
     }
 

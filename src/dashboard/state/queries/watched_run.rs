@@ -16,9 +16,9 @@ use jiff::Timestamp;
 use crate::dashboard::state::{Observation, Screen, State};
 use crate::diagnose::FindingKind;
 use crate::diagnose::history::defragmentations::MAX_MEMBER_PAUSE;
-use crate::model::Severity;
 use crate::model::cluster::defragmentation::Defragmentation;
 use crate::model::units::time_between;
+use crate::model::{Order, Severity};
 use crate::ops::progress::OperationProgress;
 
 /// The polls can need this long to show that the next member stalls.
@@ -62,7 +62,7 @@ impl WatchedRun {
         let may_continue =
             steps.len() < evidence.voter_count() && time_between(newest.to, evidence.at) < DETECTION_TIME;
         let is_running = may_continue || steps.iter().any(Defragmentation::is_running);
-        steps.sort_by_key(Defragmentation::started_at);
+        steps.order_by_key(Defragmentation::started_at);
         let finished_at = if is_running { None } else { Some(newest.to) };
         Some(Self { steps, started_at, finished_at })
     }

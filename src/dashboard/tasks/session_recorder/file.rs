@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 
 use color_eyre::eyre::{OptionExt, Result, eyre};
 use jiff::Timestamp;
-use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::config::state_directory;
 use crate::dashboard::state::State;
 use crate::dashboard::state::message::RecordingEvent;
 use crate::model::Bytes;
+use crate::os::task::{Task, spawn_blocking};
 use crate::os::{PathRule, files};
 use crate::recording::recorder::RecordedSize;
 use crate::recording::{RecordError, Recorder, file_name};
@@ -20,9 +20,9 @@ use crate::recording::{RecordError, Recorder, file_name};
 pub(super) enum RecordingFile {
     #[default]
     None,
-    Starting(JoinHandle<Result<Recorder>>),
+    Starting(Task<Result<Recorder>>),
     Open(Recorder),
-    Ending(PathBuf, JoinHandle<Result<RecordedSize, RecordError>>),
+    Ending(PathBuf, Task<Result<RecordedSize, RecordError>>),
 }
 
 impl RecordingFile {

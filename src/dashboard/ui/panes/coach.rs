@@ -1,6 +1,5 @@
 //! The coach below the open screen. On a wide terminal, the changes in the lab stand beside it.
 
-use itertools::Itertools;
 use ratatui::layout::Constraint::{Fill, Length};
 use ratatui::layout::{Layout, Rect};
 
@@ -14,6 +13,7 @@ use crate::dashboard::ui::text::lines::{
 use crate::dashboard::ui::text::values::count;
 use crate::dashboard::ui::widgets::grid::{beside, is_compact, spacing};
 use crate::lab::view::{CoachEvent, CoachView, ScenarioState};
+use crate::model::Ordered;
 
 /// From this width on, the changes have a pane of their own.
 const MIN_WIDTH_WITH_CHANGES: u16 = 120;
@@ -121,7 +121,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     texts.extend(last.map(|last| (TextRank::LastChange, muted(change_lines(state, last, u16::MAX).pop()))));
     let mut rows = vec![Vec::new(); texts.len()];
     let mut free = inner.height;
-    for (i, (_, text)) in texts.into_iter().enumerate().sorted_by_key(|(_, (rank, _))| *rank) {
+    for (i, (_, text)) in texts.into_iter().enumerate().ordered_by_key(|(_, (rank, _))| *rank) {
         if free > 0 {
             rows[i] = wrap_to(text, inner.width, free);
             free -= to_u16(rows[i].len());

@@ -16,8 +16,8 @@ use crate::dashboard::ui::text::names::{fit_sentence, render};
 use crate::dashboard::ui::text::values::count;
 use crate::dashboard::ui::widgets::grid::share_by_need;
 use crate::diagnose::{Finding, LifeStage, Pane};
-use crate::model::EventKind;
 use crate::model::units::age;
+use crate::model::{EventKind, Order};
 use crate::model::{Part, Sentence, Severity};
 
 /// Returns the findings that can get a row, in their order: lasting ones first.
@@ -41,7 +41,7 @@ fn listed(state: &State) -> Vec<&Finding> {
     if findings.is_empty() {
         return state.shown.findings().iter().filter(|f| f.can_wait).collect();
     }
-    findings.sort_by_key(|f| !f.is_problem() && !f.life.is_lasting());
+    findings.order_by_key(|f| !f.is_problem() && !f.life.is_lasting());
     findings
 }
 
@@ -145,7 +145,7 @@ pub fn draw_events(state: &State, area: Rect, surface: &mut Surface) {
     let mut events: Vec<_> = state.shown.events.iter().collect();
     // A start is noticed some seconds late. The times before a change of the clock are not comparable.
     let since_clock = events.iter().rposition(|event| matches!(event.kind, EventKind::Clock(_))).unwrap_or(0);
-    events[since_clock..].sort_by_key(|event| event.time.latest);
+    events[since_clock..].order_by_key(|event| event.time.latest);
     let events =
         events.iter().rev().map(|event| (event.time.latest, event.severity.into(), event.line.clone()));
     surface.lines(inner, timed_lines(state, events, inner));

@@ -36,7 +36,7 @@ use crate::dashboard::ui::text::values::{per_second, quota_share};
 use crate::diagnose::{Finding, FindingKind};
 use crate::model::cluster::verdict::tolerated_failures_text;
 use crate::model::units::{age, time_between};
-use crate::model::{MemberState, Severity, VerdictKind};
+use crate::model::{MemberState, Ordered, Severity, VerdictKind};
 use crate::ops::journal::operation::Operation;
 
 const FROM_PROMETHEUS: &str = "from Prometheus: ping, lag and term are unknown; alarms are estimated";
@@ -201,7 +201,7 @@ fn health_notes(state: &State) -> Vec<String> {
     let tolerated = tolerated.unwrap_or_default();
     let states = evidence.members.iter().filter(|m| m.listed).map(|m| shown_state(state, m));
     let marked =
-        states.filter(|(mark, _)| *mark >= Mark::Warning).sorted_by(|a, b| b.0.cmp(&a.0)).collect_vec();
+        states.filter(|(mark, _)| *mark >= Mark::Warning).ordered_by(|a, b| b.0.cmp(&a.0)).collect_vec();
     let count = |problem: &str| marked.iter().filter(|(_, label)| *label == problem).count();
     let mut problems = marked.iter().map(|(_, label)| *label).unique();
     if healthy == listed

@@ -24,12 +24,12 @@ use crate::dashboard::ui::widgets::table::{Column, Priority, TablePane};
 use crate::diagnose::describe_unread_clients;
 use crate::diagnose::readings::{Aggregate, Reading, StreamedReads, calls_by_method};
 use crate::diagnose::signals::names;
-use crate::model::Bytes;
 use crate::model::host::clients::ClientOrder::{Connections, Reads, Total, Traffic, Unsent, Writes};
 use crate::model::host::clients::{ClientLoad, ClientName};
 use crate::model::keys::{KeyGroup, KeyLevel, WriteCounts, WriteReport, share};
 use crate::model::log::entry::SlowRequests;
 use crate::model::units::{age, latency, percent, thousands};
+use crate::model::{Bytes, Ordered};
 
 const NOT_RECORDED: &str = "not recorded at this time";
 const METHOD_WIDTH: u16 = 14;
@@ -47,7 +47,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
 
     let report = state.shown.keys.current_writes(state.shown.display_time);
     let prefixes = report.iter().flat_map(|r| KeyLevel::from_sums(b"", &r.groups, &r.total).rows(&r.groups));
-    let prefixes = prefixes.sorted_by_key(|(_, counts)| Reverse(counts.writes())).collect_vec();
+    let prefixes = prefixes.ordered_by_key(|(_, counts)| Reverse(counts.writes())).collect_vec();
     let writes = writes(state, report, &prefixes);
 
     let methods = calls_by_method(state.shown.diagnosis.signals(), evidence, state.shown.history());
@@ -56,7 +56,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
         (row, state.shown.diagnosis.signals().iter().filter(|r| r.signal.name == name).collect())
     });
     let call_rows = methods.iter().map(|call| (call.name, call.readings.clone()));
-    let call_rows = call_rows.sorted_by(|a, b| call_rate(b).total_cmp(&call_rate(a)));
+    let call_rows = call_rows.ordered_by(|a, b| call_rate(b).total_cmp(&call_rate(a)));
     let call_rows = bytes.into_iter().chain(call_rows).collect_vec();
     let mut calls = calls(state, &call_rows, text_columns(left));
     let errors = methods.iter().filter_map(|call| Some((call.name, call.error?)));

@@ -22,8 +22,8 @@ use procfs_core::process::MountInfo;
 
 use super::open_files::{FileId, HeldFile};
 use crate::host::files::{file_name, has_extension};
-use crate::model::Bytes;
 use crate::model::host::full_disk::{LargeFile, LargeFileKind};
+use crate::model::{Bytes, Order, Ordered};
 
 const MAX_FILES: usize = 3;
 const MIN_SIZE: Bytes = Bytes(1 << 20);
@@ -223,7 +223,7 @@ impl Walk<'_> {
             let inside =
                 existing.filter(|file| file.path.as_ref().is_some_and(|path| path.starts_with(&item.path)));
             let processes = inside.flat_map(|file| file.processes.iter().cloned());
-            item.open_in = processes.sorted_by_key(|(pid, _)| *pid).dedup().collect();
+            item.open_in = processes.ordered_by_key(|(pid, _)| *pid).dedup().collect();
         }
     }
 }
@@ -231,7 +231,7 @@ impl Walk<'_> {
 fn keep_if_large(largest: &mut Vec<LargeFile>, file: LargeFile) {
     if file.size >= MIN_SIZE {
         largest.push(file);
-        largest.sort_by(|a, b| (Reverse(a.size), &a.path).cmp(&(Reverse(b.size), &b.path)));
+        largest.order_by(|a, b| (Reverse(a.size), &a.path).cmp(&(Reverse(b.size), &b.path)));
         largest.truncate(MAX_FILES);
     }
 }

@@ -5,11 +5,10 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use itertools::Itertools;
-
 use super::service::ServiceUnit;
 use crate::advice::installation::supervisor::{DEFAULT_UNIT, UNIT_DIRECTORIES};
 use crate::host::files::{HostFiles, file_name, has_extension, resolve, responding_entries};
+use crate::model::Ordered;
 
 /// A host has hundreds of units, and one inspection asks many times. Only the names are kept this long.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(60);
@@ -51,7 +50,7 @@ fn recall_or_search(host: &HostFiles) -> Vec<String> {
 /// A configured `etcd.service` wins also while it is stopped. Otherwise a second etcd would hide that it is down.
 fn search(host: &HostFiles) -> Vec<String> {
     let units = unit_names(host).into_iter().filter_map(|name| ServiceUnit::read(host, &name));
-    let sorted = units.filter(ServiceUnit::runs_member).sorted_by_cached_key(|unit| {
+    let sorted = units.filter(ServiceUnit::runs_member).ordered_by_cached_key(|unit| {
         // Debian enables etcd when it installs the package.
         let has_defaults = unit.settings().is_ok_and(|settings| settings.client_url().is_none());
         let is_main = unit.name == DEFAULT_UNIT && !has_defaults;

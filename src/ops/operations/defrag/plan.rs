@@ -29,7 +29,8 @@ use crate::model::member::DEFAULT_QUOTA;
 use crate::model::units::{quantity, thousands};
 use crate::model::version::known_defects::{DEFECTS, DefectCondition};
 use crate::model::{
-    Bytes, ClusterView, MemberId, MemberState, MemberView, Part, Quota, Revision, Role, Sentence, sentence,
+    Bytes, ClusterView, MemberId, MemberState, MemberView, Order, Part, Quota, Revision, Role, Sentence,
+    sentence,
 };
 use crate::ops::journal::history::{PastOperation, PastStep};
 use crate::ops::operations::compact::COMPACTION_IS_FINAL;
@@ -80,7 +81,7 @@ impl<'a> PlanBuilder<'a> {
             self.plan.missing.push(sentence!("{}. Run it again when every member responds", reasons));
         }
         self.plan.skipped.extend(down);
-        targets.sort_by_key(|m| (m.id == evidence.leader, m.db_size().unwrap_or_default(), m.full_label()));
+        targets.order_by_key(|m| (m.id == evidence.leader, m.db_size().unwrap_or_default(), m.full_label()));
         targets
     }
 

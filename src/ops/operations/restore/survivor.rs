@@ -28,7 +28,7 @@ use crate::host::{DataReader, EtcdSetup, is_same_file};
 use crate::model::host::local_etcd::DataReport;
 use crate::model::membership::MemberRecord;
 use crate::model::text::shell_quoted;
-use crate::model::{MemberId, UntrustedText};
+use crate::model::{MemberId, Order, UntrustedText};
 use crate::ops::plan::conditions::Refusal;
 use crate::os::files;
 use crate::snapshot::{Snapshot, SnapshotError, read_wal_ids, stored_members};
@@ -98,7 +98,7 @@ impl Survivor {
         let mut others = members;
         // A member that was never started has no data, and its URL may be wrong.
         others.retain(|m| !m.name.is_empty());
-        others.sort_by(|a, b| a.name.cmp(&b.name));
+        others.order_by(|a, b| a.name.cmp(&b.name));
         let moved = setup.map_or_default(|setup| setup.members_after_move(&member));
         Ok(Self { member, others, file, is_resumed, member_count, data: report, is_received, moved })
     }

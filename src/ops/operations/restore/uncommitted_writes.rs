@@ -8,7 +8,7 @@ use itertools::Itertools;
 use crate::model::keys::prefix_end;
 use crate::model::text::{list_first, printable_key, shortened};
 use crate::model::units::quantity;
-use crate::model::{RaftIndex, Revision};
+use crate::model::{Ordered, RaftIndex, Revision};
 use crate::snapshot::{DeletedRange, Snapshot, WalWrite, WriteKind, visit_changes};
 
 const MAX_KEY_LENGTH: usize = 60;
@@ -47,7 +47,7 @@ impl UncommittedWrites {
     pub fn describe_other_writes(&self) -> String {
         let writes = self.writes.iter().map(|(_, write)| write);
         let mut groups = Vec::new();
-        for (kind, writes) in &writes.sorted_by_key(|write| write.kind).rev().chunk_by(|write| write.kind) {
+        for (kind, writes) in &writes.ordered_by_key(|write| write.kind).rev().chunk_by(|write| write.kind) {
             let noun = match kind {
                 WriteKind::RangeDelete => continue,
                 WriteKind::Delete => "delete",

@@ -6,18 +6,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Mutex;
-use tokio::task::spawn_blocking;
 
 use super::other_tools::OtherToolSearch;
 use crate::model::cluster::change::ClusterChange;
 use crate::model::host::repair::{CopyKind, DataCopy};
 use crate::model::keys::KUBERNETES_ROOTS;
 use crate::model::{
-    Bytes, ClusterEvidence, ClusterId, ClusterView, KeyRecord, MemberState, MemberView, RecordMark, Revision,
+    Bytes, ClusterEvidence, ClusterId, ClusterView, KeyRecord, MemberState, MemberView, Order, RecordMark,
+    Revision,
 };
 use crate::ops::journal::history::{self, OperationHistory};
 use crate::os::files::directory_of;
 use crate::os::mounts;
+use crate::os::task::spawn_blocking;
 use crate::poll::PollHandle;
 use crate::snapshot::{
     DirectoryListing, SavedSnapshot, is_outdated, list, mark_other_clusters, read_snapshot,
@@ -124,7 +125,7 @@ impl SnapshotLister {
         let prefixes = record_prefixes(&view);
         let mut members: Vec<_> = view.responding().collect();
         // The search takes several round trips, and the leader has the most load.
-        members.sort_by_key(|m| (m.state == MemberState::Slow, m.id == view.leader, m.latency));
+        members.order_by_key(|m| (m.state == MemberState::Slow, m.id == view.leader, m.latency));
         for endpoint in members.iter().filter_map(|m| m.endpoint.as_ref()) {
             let Some(connection) = self.poll.connection(endpoint) else { continue };
             if let Ok(record) = connection.find_record(known.as_ref(), &prefixes, RECORD_TIMEOUT).await {
@@ -248,7 +249,7 @@ pub fn restore_candidates(
             keys_without_lease: snapshot.keys_without_lease(),
         });
     }
-    candidates.sort_by_key(|copy| std::cmp::Reverse(copy.written_at));
+    candidates.order_by_key(|copy| std::cmp::Reverse(copy.written_at));
     candidates
 }
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use itertools::Itertools;
 
 use crate::host::{HostFiles, distribution_snapshot_directories, is_snapshot_of_member};
-use crate::model::{ClusterId, ClusterView, KeyRecord};
+use crate::model::{ClusterId, ClusterView, KeyRecord, Ordered};
 use crate::snapshot::{
     FileStamp, SavedSnapshot, Snapshot, SnapshotError, is_of_cluster, list, newest, unpacked_size,
 };
@@ -69,7 +69,7 @@ impl OtherToolSearch {
                 Err(_) => None,
             }
         };
-        let found = candidates.sorted_by_key(|s| std::cmp::Reverse(s.taken_at)).find(|s| {
+        let found = candidates.ordered_by_key(|s| std::cmp::Reverse(s.taken_at)).find(|s| {
             let key = (cluster, s.path.clone(), s.stamp);
             let result = self.results.get(&key).copied().or_else(|| compare(&s.path));
             self.results.extend(result.map(|result| (key, result)));

@@ -12,6 +12,7 @@ use super::stream::STREAM_TIMEOUT;
 use crate::host::is_same_file;
 use crate::ops::outcome::StepStats;
 use crate::os::Directory;
+use crate::os::task::spawn_blocking;
 
 /// Time limit for the removal of the partial file after an error, because the disk may hang.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -65,7 +66,7 @@ impl SaveHandle {
     pub(super) async fn remove_part(&self) {
         let remove = async {
             let part = self.part.lock().await.take();
-            tokio::task::spawn_blocking(move || drop(part)).await
+            spawn_blocking(move || drop(part)).await
         };
         let _ = timeout(REMOVAL_TIMEOUT, remove).await;
     }

@@ -7,8 +7,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{fs, io};
 
-use tokio::task::JoinHandle;
-
 use super::TIME_IN_NAME;
 use super::drill_check::{self, DrillOutcome};
 use super::list::name_in_metadata;
@@ -31,6 +29,7 @@ use crate::ops::journal::history::OperationHistory;
 use crate::ops::outcome::StepStats;
 use crate::ops::plan::{StepAction, VerifyLevel};
 use crate::os::files::{self, directory_of};
+use crate::os::task::{Task, spawn, spawn_blocking};
 use crate::os::{Directory, PathRule};
 use crate::poll::PollHandle;
 use crate::snapshot::{
@@ -83,7 +82,7 @@ pub(in crate::ops) async fn send(
     let metadata = unverified_metadata(&view, member, &written, options.before);
     // After the stream: a connection that fails can end the port-forward of kubectl.
     let dialer = call.dialer.clone();
-    let v2_search = tokio::spawn(async move { find_v2_keys(&dialer, &view).await });
+    let v2_search = spawn(async move { find_v2_keys(&dialer, &view).await });
     let WrittenSnapshot { file: locked_file, summaries, .. } = written;
     let is_cancelled = Arc::clone(&handle.is_cancelled);
     let poll = call.poll.clone();
@@ -183,7 +182,7 @@ fn raw_urls(urls: &[UntrustedText]) -> Vec<String> {
 async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, EtcdError> + Send + 'static,
 ) -> Result<T, EtcdError> {
-    tokio::task::spawn_blocking(work).await.map_err(internal_error)?
+    spawn_blocking(work).await.map_err(internal_error)?
 }
 
 fn part_of(file: &Path) -> PathBuf {
@@ -267,7 +266,7 @@ fn finalize(
     options: &SaveOptions,
     mut metadata: SnapshotMetadata,
     summaries: Option<&LeafSummaries>,
-    v2_search: JoinHandle<Option<V2Store>>,
+    v2_search: Task<Option<V2Store>>,
     is_cancelled: &Arc<AtomicBool>,
 ) -> Result<StepStats, EtcdError> {
     let snapshot = read_part(part, is_cancelled)?;

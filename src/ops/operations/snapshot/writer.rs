@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use ring::digest::{Context, SHA256};
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::etcd::EtcdError;
 use crate::host::{HostFiles, may_share_disk_with_etcd};
 use crate::model::Bytes;
 use crate::model::units::age;
+use crate::os::task::{Task, spawn_blocking};
 use crate::os::{is_on_block_device, set_direct_io};
 use crate::snapshot::direct_io::{ALIGN, AlignedBuffer};
 use crate::snapshot::{DirectorySpace, LeafScanner, LeafSummaries, TRAILER_SIZE, hex, spare_space};
@@ -81,7 +81,7 @@ pub(super) struct SnapshotWriter {
     /// right.
     full: mpsc::Sender<(AlignedBuffer, bool)>,
     empty: mpsc::Receiver<AlignedBuffer>,
-    writer: JoinHandle<Result<(File, Option<LeafSummaries>), EtcdError>>,
+    writer: Task<Result<(File, Option<LeafSummaries>), EtcdError>>,
     limits: DiskLimits,
 }
 
@@ -93,9 +93,7 @@ impl SnapshotWriter {
             // The channel has space for all of them.
             let _ = written.try_send(AlignedBuffer::with_capacity(BLOCK));
         }
-        let writer = tokio::task::spawn_blocking(move || {
-            write_and_scan(file, &path, to_write, written, limits, scanner)
-        });
+        let writer = spawn_blocking(move || write_and_scan(file, &path, to_write, written, limits, scanner));
         let digest = Context::new(&SHA256);
         let block = AlignedBuffer::with_capacity(BLOCK);
         Self { digest, block, hashed: 0, received: 0, full, empty, writer, limits }

@@ -108,7 +108,7 @@ impl Installation {
 
     /// Returns the next step if NOSPACE ends the program that has etcd built in.
     /// No member then runs long enough for a compaction. k3s disarms the alarm itself when it starts.
-    pub fn no_space_exit_advice(&self) -> Option<Change> {
+    pub(crate) fn no_space_exit_advice(&self) -> Option<Change> {
         const MANUAL: &str = "https://etcd.io/docs/latest/op-guide/maintenance/#space-quota";
         self.row().embedded_in?;
         let raise =
@@ -152,13 +152,13 @@ impl Installation {
     }
 
     /// Returns the next step that renews the server certificate.
-    pub fn renewal_advice(&self) -> Change {
+    pub(crate) fn renewal_advice(&self) -> Change {
         self.change((self.row().renew_certificates)(), &[("certificate", "etcd-server")])
     }
 
     /// Returns the same for a file.
     /// kubeadm renews its own files, whichever program starts etcd, and no others.
-    pub fn file_renewal_advice(&self, file: &CertificateFile) -> Change {
+    pub(crate) fn file_renewal_advice(&self, file: &CertificateFile) -> Change {
         match kubeadm_name(file) {
             Some(name) => {
                 self.change((InstallationKind::Kubeadm.row().renew_certificates)(), &[("certificate", name)])
@@ -170,7 +170,7 @@ impl Installation {
 
     /// Returns the next step that adds `host` to a peer certificate.
     /// A renewal by kubeadm keeps the old names.
-    pub fn peer_certificate_advice(&self, file: &CertificateFile, host: impl Display) -> Change {
+    pub(crate) fn peer_certificate_advice(&self, file: &CertificateFile, host: impl Display) -> Change {
         const KUBEADM_MANUAL: &str =
             "https://kubernetes.io/docs/reference/setup-tools/kubeadm/kubeadm-init-phase/#cmd-phase-certs";
         let issue = Change::new(format!(

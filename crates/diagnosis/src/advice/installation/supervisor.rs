@@ -24,7 +24,7 @@ pub const UNIT_DIRECTORIES: [&str; 5] = [
 pub const CONTROL_DIRECTORIES: [&str; 2] = ["/etc/systemd/system.control", "/run/systemd/system.control"];
 
 /// Returns the places in which etcdtop searches for the member of a host.
-pub fn member_places() -> Vec<String> {
+pub(crate) fn member_places() -> Vec<String> {
     let files: Vec<_> = InstallationKind::Systemd.layout().settings_files.iter().map(|file| file.1).collect();
     vec![
         format!("units of root in {}", UNIT_DIRECTORIES.join(", ")),
@@ -35,7 +35,7 @@ pub fn member_places() -> Vec<String> {
 
 impl Installation {
     /// Returns the unit as other hosts probably name it. For a template, it is a pattern such as `kv@*`.
-    pub fn shared_unit(&self) -> Option<String> {
+    pub(crate) fn shared_unit(&self) -> Option<String> {
         match self.unit.as_ref()?.split_once('@') {
             Some((template, _)) => Some(format!("{template}@*")),
             None => self.unit.clone(),
@@ -54,7 +54,7 @@ impl Installation {
     }
 
     /// Returns the places in which etcdtop searches for the log of a member that is down.
-    pub fn log_places(&self) -> Vec<String> {
+    pub(crate) fn log_places(&self) -> Vec<String> {
         if let Some(container) = &self.container {
             return vec![format!("the container {container}")];
         }

@@ -83,7 +83,7 @@ fn paged_commands(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the words in `text` that belong to other kinds.
-pub fn foreign_words(kind: InstallationKind, text: &str) -> Vec<&'static str> {
+pub(crate) fn foreign_words(kind: InstallationKind, text: &str) -> Vec<&'static str> {
     let text = text.to_lowercase();
     let words = WORDS.iter().filter(|(_, kinds)| !kinds.contains(&kind)).flat_map(|(words, _)| *words);
     // `DataLoss` contains `talos`.

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use itertools::Itertools;
 use jiff::Timestamp;
 use serde::Serialize;
 
+use crate::model::Ordered;
 use crate::model::units::time_between;
 
 /// A problem with three episodes in this time keeps coming back.
@@ -50,10 +50,10 @@ pub struct Life {
 
 impl Life {
     /// Joins the times of a problem to episodes. A pause of more than `max_pause` separates two.
-    pub fn from_times(times: impl Iterator<Item = Episode>, max_pause: Duration) -> Self {
+    pub(crate) fn from_times(times: impl Iterator<Item = Episode>, max_pause: Duration) -> Self {
         let mut episodes = Vec::<Episode>::new();
         let mut longest_pause = Duration::ZERO;
-        for time in times.sorted_by_key(|time| time.from) {
+        for time in times.ordered_by_key(|time| time.from) {
             match episodes.last_mut() {
                 Some(last) if time_between(last.to, time.from) <= max_pause => {
                     longest_pause = longest_pause.max(time_between(last.to, time.from));
@@ -116,7 +116,7 @@ impl Life {
     }
 
     /// Marks a steady problem as quiet if its source, read at `read_at`, should have shown it again by then.
-    pub fn mark_quiet_if_overdue(&mut self, read_at: Timestamp) {
+    pub(crate) fn mark_quiet_if_overdue(&mut self, read_at: Timestamp) {
         let [only] = self.current_episodes() else { return };
         if self.is_lasting()
             && time_between(only.from, only.to) >= MIN_STEADY_TIME
@@ -127,7 +127,7 @@ impl Life {
     }
 
     /// Sets the stage of a problem that a measurement shows to be gone.
-    pub fn mark_absent(&mut self, now: Timestamp) {
+    pub(crate) fn mark_absent(&mut self, now: Timestamp) {
         let is_recurring = is_expected_back(self.current_episodes(), now);
         self.stage = if is_recurring { LifeStage::Recurring } else { LifeStage::Ended };
     }

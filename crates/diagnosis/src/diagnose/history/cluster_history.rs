@@ -18,7 +18,9 @@ use crate::diagnose::timeline::from_polls::WatchedEvents;
 use crate::model::metrics::linear_fit::LinearFit;
 use crate::model::metrics::{MAX_SCRAPE_AGE, NOW, RECENT};
 use crate::model::units::{shift_time, time_between};
-use crate::model::{Bytes, ClusterEvidence, ClusterView, MemberId, MemberView, Revision, Sentence, Severity};
+use crate::model::{
+    Bytes, ClusterEvidence, ClusterView, MemberId, MemberView, Ordered, Revision, Sentence, Severity,
+};
 
 /// The main charts have a value at least every five seconds for this long.
 pub const FINE_SPAN: Duration = Duration::from_mins(15);
@@ -341,7 +343,7 @@ impl ClusterHistory {
     /// Returns the median of the last response times. One slow response does not change it.
     pub fn ping(&self, id: MemberId) -> Option<Duration> {
         let newest = self.periods(id, names::RESPONSE_TIME).iter().rev().take(9);
-        let times = newest.map(|period| period.last).sorted_by(f64::total_cmp).collect_vec();
+        let times = newest.map(|period| period.last).ordered_by(f64::total_cmp).collect_vec();
         Duration::try_from_secs_f64(*times.get(times.len() / 2)?).ok()
     }
 

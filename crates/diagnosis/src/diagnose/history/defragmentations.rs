@@ -13,7 +13,7 @@ use crate::model::cluster::defragmentation::{Defragmentation, DefragmentationSta
 use crate::model::member::HUNG_AFTER;
 use crate::model::metrics::totals::Scrape;
 use crate::model::units::{shift_time, time_between};
-use crate::model::{Bytes, ClusterEvidence, MemberId, MemberState, MemberView};
+use crate::model::{Bytes, ClusterEvidence, MemberId, MemberState, MemberView, Order};
 
 /// For each member. A job that runs each minute fills this in an hour.
 const MAX_COUNT: usize = 60;
@@ -117,7 +117,7 @@ impl DefragmentationHistory {
             }
         }
         add_journal(&mut all, &self.journal);
-        all.sort_by_key(|known| known.to);
+        all.order_by_key(|known| known.to);
         all
     }
 

@@ -9,7 +9,7 @@ use crate::model::host::files::{
     DefiningFile, FileBaseline, FileReport, FileRole, SettingDifference, ShownValue, release_number,
 };
 use crate::model::host::settings::MemberSettings;
-use crate::model::{ClusterEvidence, MemberView, Severity};
+use crate::model::{ClusterEvidence, MemberView, Order, Severity};
 
 pub(super) fn describe_files(evidence: &ClusterEvidence, m: &MemberView, zone: &TimeZone) -> Vec<HostRow> {
     let mut rows = Vec::new();
@@ -33,7 +33,7 @@ pub(super) fn describe_files(evidence: &ClusterEvidence, m: &MemberView, zone: &
             rows.push(row);
         }
     }
-    rows.sort_by_key(|row| row.mark.is_none());
+    rows.order_by_key(|row| row.mark.is_none());
     rows
 }
 

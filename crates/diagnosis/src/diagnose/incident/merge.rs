@@ -19,11 +19,11 @@ use crate::diagnose::finding::life::LifeStage;
 use crate::diagnose::finding::{Finding, FindingKind, Layer, MemberKey, Observation, OutageRole};
 use crate::model::metrics::NOW;
 use crate::model::units::time_between;
-use crate::model::{ClusterView, Sentence, sentence};
+use crate::model::{ClusterView, Order, Sentence, sentence};
 
 /// Replaces each effect by its cause, which gets the worse severity of both. The worst finding is first.
 pub(in crate::diagnose) fn merge(view: &ClusterView, mut list: Vec<Finding>) -> Vec<Finding> {
-    list.sort_by_key(|f| Reverse(f.severity));
+    list.order_by_key(|f| Reverse(f.severity));
     for index in (0..list.len()).rev() {
         let effect = list.remove(index);
         match list.iter_mut().find(|f| f.parts().iter().any(|cause| explains(view, cause, &effect))) {
@@ -32,7 +32,7 @@ pub(in crate::diagnose) fn merge(view: &ClusterView, mut list: Vec<Finding>) -> 
         }
     }
     // An outage stays if its cause covers only some of its members, and follows that cause.
-    list.sort_by_key(|f| {
+    list.order_by_key(|f| {
         let is_logged_cause = f.kind == FindingKind::Log && f.layer == Some(Layer::Process);
         let breaks_tls = f.kind == FindingKind::ExpiredAuthority && !f.effects().is_empty();
         (Reverse(f.severity), !f.life.is_lasting(), !breaks_tls, !is_logged_cause, f.can_wait)

@@ -17,7 +17,7 @@ use crate::advice::causes::CauseKind;
 use crate::advice::next_step::{NextStep, StepId};
 use crate::diagnose::finding::{Finding, Layer, MemberKey, Observation, OutageRole};
 use crate::model::log::Cause;
-use crate::model::{ClusterEvidence, MemberState, MemberView, Outage, Part, Severity, sentence};
+use crate::model::{ClusterEvidence, MemberState, MemberView, Order, Outage, Part, Severity, sentence};
 
 fn includes_outage(finding: &Finding) -> bool {
     finding.parts().iter().any(Finding::is_outage)
@@ -66,7 +66,7 @@ pub(super) fn fold_outage(evidence: &ClusterEvidence, findings: &mut Vec<Finding
         }
     }
     findings.insert(index, outage);
-    findings.sort_by_key(|f| !f.is_problem());
+    findings.order_by_key(|f| !f.is_problem());
 }
 
 fn add_missing_members(evidence: &ClusterEvidence, outage: &mut Finding, missing: &[Finding]) {

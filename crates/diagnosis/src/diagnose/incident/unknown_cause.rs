@@ -18,7 +18,7 @@ use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::{Finding, Layer, MemberKey};
 use crate::diagnose::log::{JudgedLog, RecentGroup};
 use crate::model::log::{Tally, WarningGroup};
-use crate::model::{Part, Sentence, sentence};
+use crate::model::{Ordered, Part, Sentence, sentence};
 
 /// The limit applies to the signals, and to the log of each member.
 const MAX_LINES: usize = 3;
@@ -70,7 +70,7 @@ fn describe_unusual_signals(input: &RuleInput<'_>) -> Vec<Sentence> {
         .signals
         .iter()
         .filter(|reading| reading.severity().is_some() && reading.signal.layer < Layer::Raft)
-        .sorted_by_key(|reading| Reverse(reading.severity()))
+        .ordered_by_key(|reading| Reverse(reading.severity()))
         .unique_by(|reading| reading.signal.name)
         .take(MAX_LINES)
         .map(|reading| reading.describe_with_member(input.evidence))

@@ -20,7 +20,7 @@ use crate::model::endpoint::parse_urls;
 use crate::model::log::entry::LogEntry;
 use crate::model::log::{Cause, LogEvent, Tally, WarningGroup};
 use crate::model::units::time_between;
-use crate::model::{MemberId, MemberState, TimeSpan};
+use crate::model::{MemberId, MemberState, Ordered, TimeSpan};
 
 const MAX_LOG_EVENT_AGE: Duration = Duration::from_mins(15);
 /// etcd repeats its warnings about a peer every 5 s, and those about a request every 7 s.
@@ -44,7 +44,7 @@ impl RecentGroup<'_> {
     }
 
     /// A late heartbeat names its receiver, which is not to blame.
-    pub fn is_about_peer(&self) -> bool {
+    pub(crate) fn is_about_peer(&self) -> bool {
         self.cause != Cause::LateHeartbeats
     }
 }
@@ -85,17 +85,17 @@ impl<'a> JudgedLog<'a> {
 
     /// Returns the groups with lines that count, the commonest first.
     /// Other rules explain a member that has exited.
-    pub fn recent_groups(&self) -> Vec<RecentGroup<'a>> {
+    pub(crate) fn recent_groups(&self) -> Vec<RecentGroup<'a>> {
         let has_exited = self.report.exit_error.is_some() && !self.is_healthy();
         if has_exited || self.member.is_some_and(|m| m.state == MemberState::Refused) {
             return Vec::new();
         }
         let groups = self.report.warnings.iter().filter_map(|group| self.recent_part(group));
-        groups.sorted_by_cached_key(|recent| Reverse(recent.tally().count)).collect()
+        groups.ordered_by_cached_key(|recent| Reverse(recent.tally().count)).collect()
     }
 
     /// Returns an error without a cause of its own that a named log repeats until its end.
-    pub fn repeated_error(&self) -> Option<(&'a LogEntry, Tally)> {
+    pub(crate) fn repeated_error(&self) -> Option<(&'a LogEntry, Tally)> {
         if self.member.is_some() || self.report.exit_error.is_some() {
             return None;
         }

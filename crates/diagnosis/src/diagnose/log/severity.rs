@@ -102,7 +102,7 @@ impl JudgedLog<'_> {
 
     /// Returns the episodes of a cause, and removes the lines of earlier problems from `groups`.
     /// A log that the user has named has no present, and so no episodes.
-    pub fn split_episodes(&self, cause: Cause, groups: &mut Vec<RecentGroup<'_>>) -> Life {
+    pub(crate) fn split_episodes(&self, cause: Cause, groups: &mut Vec<RecentGroup<'_>>) -> Life {
         if self.member.is_none() {
             return Life::default();
         }

@@ -10,7 +10,7 @@ use crate::diagnose::history::series::{after, increase};
 use crate::diagnose::signals::{Subject, names};
 use crate::model::metrics::quantity::Quantity;
 use crate::model::metrics::{GrpcMethod, NOW};
-use crate::model::{ClusterView, UntrustedText};
+use crate::model::{ClusterView, Order, Ordered, UntrustedText};
 
 /// Rarer calls are left out, unless they fail.
 const MIN_RATE: f64 = 0.05;
@@ -82,7 +82,7 @@ pub fn calls_by_method<'a>(
     let calls = all
         .iter()
         .filter(|r| r.signal.name == names::CALLS && r.now.is_some())
-        .sorted_by_key(|r| &r.subject)
+        .ordered_by_key(|r| &r.subject)
         .collect_vec();
     let mut methods = Vec::new();
     for readings in calls.chunk_by(|a, b| a.subject == b.subject) {
@@ -97,8 +97,8 @@ pub fn calls_by_method<'a>(
         });
     }
     methods.retain(|method| method.rate >= MIN_RATE || method.error.is_some());
-    methods.sort_by(|a, b| b.rate.total_cmp(&a.rate));
-    methods.sort_by_key(|method| method.error.is_none());
+    methods.order_by(|a, b| b.rate.total_cmp(&a.rate));
+    methods.order_by_key(|method| method.error.is_none());
     methods
 }
 

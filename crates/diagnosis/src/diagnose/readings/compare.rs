@@ -26,7 +26,7 @@ use crate::diagnose::signals::thresholds::RTT;
 use crate::diagnose::signals::{Limits, Subject};
 use crate::model::metrics::RECENT;
 use crate::model::units::time_between;
-use crate::model::{ClusterView, MemberId, MemberState, Severity};
+use crate::model::{ClusterView, MemberId, MemberState, Ordered, Severity};
 
 /// See [`Signal::compare_from`](crate::diagnose::signals::Signal::compare_from).
 const FAR_ABOVE: f64 = 3.0;
@@ -93,7 +93,7 @@ fn was_higher(periods: &[Period], value: f64) -> bool {
 /// Marks the reading of one signal that is far above those of at least two other members.
 pub(super) fn compare_members(readings: &mut [Reading], now: Timestamp) {
     let known = readings.iter_mut().filter(|r| r.signal.compare_from.is_some() && r.now.is_some());
-    let mut highest_first = known.sorted_by(|a, b| b.number().total_cmp(&a.number()));
+    let mut highest_first = known.ordered_by(|a, b| b.number().total_cmp(&a.number()));
     let Some((highest, second, _third)) = highest_first.next_tuple() else { return };
     if comparable_from(highest).is_some() && highest.number() > FAR_ABOVE * second.number() {
         mark_as_note(highest, Remark::OthersAtMost(second.number()), now, now);

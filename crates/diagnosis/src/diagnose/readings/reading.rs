@@ -283,7 +283,7 @@ impl Reading {
     }
 
     /// Returns a text such as `fsync takes about 1.2 s on m1`.
-    pub fn describe_with_member(&self, view: &ClusterView) -> Sentence {
+    pub(crate) fn describe_with_member(&self, view: &ClusterView) -> Sentence {
         let subject = self.subject_words(view);
         let place = self.member.find(view).map(|m| vec![NamedMember::of(m)].into());
         self.statement(view, &subject, place).with_value(&self.signal.unit.format(self.stated_number()))

@@ -146,7 +146,7 @@ pub enum RepairSource {
 impl Repair {
     /// Returns whether this host has data that the cluster needs, although the log of etcd may say the
     /// opposite.
-    pub const fn has_data_to_save(&self) -> bool {
+    pub(crate) const fn has_data_to_save(&self) -> bool {
         matches!(self, Self::Mount(_) | Self::UseRestoredWal(_) | Self::PutBack(_) | Self::ChooseData { .. })
     }
 }

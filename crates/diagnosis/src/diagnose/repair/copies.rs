@@ -30,7 +30,7 @@ use crate::model::installation::LocalContainer;
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::quoted_path;
 use crate::model::units::quantity;
-use crate::model::{Revision, Sentence};
+use crate::model::{Ordered, Revision, Sentence};
 
 /// Of each kind of file, the table shows this many without `--explain`.
 pub(super) const MAX_FILES: usize = 3;
@@ -102,7 +102,7 @@ fn file_rows(evidence: &RepairEvidence) -> Vec<CopyRow> {
     let now = evidence.read_at;
     let candidates = evidence.restore_candidates();
     let mut rows = Vec::new();
-    for (rank, copy) in evidence.copies.iter().sorted_by_key(|copy| Reverse(copy.revision)).enumerate() {
+    for (rank, copy) in evidence.copies.iter().ordered_by_key(|copy| Reverse(copy.revision)).enumerate() {
         let is_folded = rank >= MAX_FILES && !candidates.contains(&copy);
         rows.push(CopyRow { is_folded, ..CopyRow::from_file(copy, now) });
     }

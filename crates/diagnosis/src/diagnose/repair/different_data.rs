@@ -19,7 +19,7 @@ use crate::advice::change::{Change, harmless};
 use crate::advice::installation::{Procedure, Repairs};
 use crate::advice::next_step::{Means, NextStep};
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
-use crate::model::{ClusterEvidence, ClusterView, Conflict, MemberView, Part, Sentence, sentence};
+use crate::model::{ClusterEvidence, ClusterView, Conflict, MemberView, Ordered, Part, Sentence, sentence};
 
 /// Returns the steps that save and compare each version of the data, and then the repair for each choice.
 pub fn advise_on_different_data(evidence: &ClusterEvidence, hashes: Option<&HashCheck>) -> NextStep {
@@ -149,7 +149,7 @@ fn save_and_compare(members: &[&MemberView]) -> NextStep {
     for m in members {
         next = next.then(save_to(m, &file_of(m)));
     }
-    for (older, newer) in members.iter().sorted_by_key(|m| m.last_revision()).tuple_windows() {
+    for (older, newer) in members.iter().ordered_by_key(|m| m.last_revision()).tuple_windows() {
         let compare =
             harmless!("compare them: only {} has the ADDED keys, and only {} the REMOVED ones", newer, older);
         let command = format!("snapshot diff {} {}", file_of(older), file_of(newer));

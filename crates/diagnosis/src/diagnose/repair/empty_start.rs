@@ -21,7 +21,11 @@ const WITH_OTHER_DIRECTORY: &str = "if it has run with another directory";
 
 /// Returns `steps` after the search for the data of this member, if it has none.
 /// A supervisor starts etcd as soon as it can, so the search also comes before the repair of any other error.
-pub fn search_before_empty_start(evidence: &RepairEvidence, repair: &Repair, steps: NextStep) -> NextStep {
+pub(crate) fn search_before_empty_start(
+    evidence: &RepairEvidence,
+    repair: &Repair,
+    steps: NextStep,
+) -> NextStep {
     if evidence.own.data != OwnData::Missing {
         return steps;
     }

@@ -73,7 +73,7 @@ pub(super) fn replace_step(evidence: &ClusterEvidence, text: impl Into<Sentence>
 
 /// Returns the steps for a member that is down, and whose data was not compared.
 /// The quorum of the others proves nothing: they may have started empty.
-pub fn advise_on_uncompared_member(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
+pub(crate) fn advise_on_uncompared_member(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
     replace_step(evidence, "replace it", m)
         .only_if("if the others have your keys")
         .then(harmless!("keep its data: it may be the only copy").only_if("if they lack keys"))
@@ -86,7 +86,7 @@ pub fn advise_on_empty_member(evidence: &ClusterEvidence, m: &MemberView) -> Nex
 }
 
 /// Returns the alternative to giving a host its old address back.
-pub fn advise_on_moved_member(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
+pub(crate) fn advise_on_moved_member(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
     if evidence.voter_count() > 1 {
         return replace_step(evidence, "or let it join again", m).measured();
     }
@@ -98,7 +98,7 @@ pub fn advise_on_moved_member(evidence: &ClusterEvidence, m: &MemberView) -> Nex
 
 /// Returns the steps for a host that has no member, so its data directory is unknown.
 /// `files` are the snapshots that fit, the newest first.
-pub fn advise_remote_restore(evidence: &ClusterEvidence, files: &[DataCopy]) -> NextStep {
+pub(crate) fn advise_remote_restore(evidence: &ClusterEvidence, files: &[DataCopy]) -> NextStep {
     let older = files.iter().filter(|copy| copy.is_held).skip(MAX_NAMED_HOLDS).collect_vec();
     let named = files.iter().filter(|copy| !older.contains(copy)).cloned().collect_vec();
     let restore = if files.len() > 1 {

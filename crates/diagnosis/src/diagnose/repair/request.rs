@@ -48,7 +48,7 @@ use crate::advice::next_step::NextStep;
 use crate::model::host::repair::{OwnRole, Peer, PeerState, RepairEvidence};
 use crate::model::keys::revisions::format_revision;
 use crate::model::text::quoted_path;
-use crate::model::{Revision, Sentence, UntrustedText, sentence};
+use crate::model::{Ordered, Revision, Sentence, UntrustedText, sentence};
 
 /// The condition of each step that leads to the restore of a cluster that works.
 pub const TO_ROLL_BACK: &str = "if you want to take the whole cluster back";
@@ -490,7 +490,7 @@ fn check_conflicting_peers(evidence: &RepairEvidence, peers: &[RunningPeer<'_>])
     }
     // A peer that does not report its leader can have a quorum with a host that is cut off from this one.
     let undecided = peers.iter().filter(|p| p.etcd.has_leader.is_none()).map(|p| p.peer);
-    let hosts = labels(undecided.chain(unseen_members(evidence)).sorted_by_key(|peer| peer.label()));
+    let hosts = labels(undecided.chain(unseen_members(evidence)).ordered_by_key(|peer| peer.label()));
     let names = sorted_names(peers);
     let stop = stop_silent_members(evidence).then(Change::new("stop it").on(&names));
     Some(Objection {

@@ -26,7 +26,7 @@ use crate::model::{ClusterEvidence, MemberView, NamedMember, Revision, Sentence,
 
 /// Returns the steps if the log of `member` shows an etcd that its cluster does not know.
 /// The lines are the same if `member` has started empty, and the senders are the real cluster.
-pub fn advise_on_unknown_cluster(evidence: &ClusterEvidence, member: Option<&MemberView>) -> NextStep {
+pub(crate) fn advise_on_unknown_cluster(evidence: &ClusterEvidence, member: Option<&MemberView>) -> NextStep {
     let mut next = harmless!("do not stop a member yet: the other side may be the cluster with your data");
     if evidence.installation().row().can_inspect_host {
         let port = peer_port(member.map_or(&[], |m| &m.peer_urls));
@@ -47,7 +47,7 @@ pub fn advise_on_unknown_cluster(evidence: &ClusterEvidence, member: Option<&Mem
 }
 
 /// Returns the steps for a member that runs alone on `host`, with far less data than the polled cluster.
-pub fn advise_on_emptied_member(evidence: &ClusterEvidence, m: &MemberView, host: &str) -> NextStep {
+pub(crate) fn advise_on_emptied_member(evidence: &ClusterEvidence, m: &MemberView, host: &str) -> NextStep {
     let revision = m.separate.map(|other| other.revision).filter(|revision| *revision > Revision(1));
     let loss = match revision {
         Some(revision) => format!(" (loses its writes up to revision {})", format_revision(revision)),
@@ -72,7 +72,7 @@ pub fn advise_on_emptied_member(evidence: &ClusterEvidence, m: &MemberView, host
 
 /// Returns the steps if the polled member is alone, and an earlier run has seen it with others and far more
 /// data. While it runs, a command on this host reaches it, and not the others.
-pub fn advise_on_lone_member(
+pub(crate) fn advise_on_lone_member(
     evidence: &ClusterEvidence,
     name: &UntrustedText,
     change: &ClusterChange,
@@ -89,7 +89,7 @@ pub fn advise_on_lone_member(
 }
 
 /// Returns the steps for members that run without a quorum, after the user has restored this host.
-pub fn advise_on_old_members(names: &Sentence) -> NextStep {
+pub(crate) fn advise_on_old_members(names: &Sentence) -> NextStep {
     Change::new(sentence!("stop etcd on {} before the old cluster has a quorum", &names))
         .measured()
         .then(diagnose_on(names, "see how to add it"))

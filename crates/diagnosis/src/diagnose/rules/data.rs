@@ -2,7 +2,7 @@
 
 pub mod backup;
 pub mod differences;
-pub mod durability;
+pub(crate) mod durability;
 pub mod lost_data;
 pub mod restore;
 pub mod separate_cluster;

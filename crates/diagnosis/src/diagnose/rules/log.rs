@@ -14,7 +14,7 @@ use crate::diagnose::finding::{Finding, FindingKind, Layer, MemberKey, Pane, Rul
 use crate::diagnose::log::{JudgedLog, RecentGroup};
 use crate::model::host::clients::ClientOrder;
 use crate::model::log::{Cause, Tally};
-use crate::model::{ClusterView, Part, Severity, sentence};
+use crate::model::{ClusterView, Ordered, Part, Severity, sentence};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::LogWarning,
@@ -35,7 +35,7 @@ pub const RULES: &[Rule] = &[Rule {
 fn warnings(input: &RuleInput<'_>, found: &mut FindingCollector) {
     for log in JudgedLog::all(input) {
         let known = log.recent_groups().into_iter().filter(|recent| recent.cause != Cause::Internal);
-        for (cause, groups) in &known.sorted_by_key(|recent| recent.cause).chunk_by(|recent| recent.cause) {
+        for (cause, groups) in &known.ordered_by_key(|recent| recent.cause).chunk_by(|recent| recent.cause) {
             add_cause(&log, cause, groups.collect(), found);
         }
         add_unknown(&log, found);

@@ -3,8 +3,8 @@
 pub mod advice;
 mod file_limit;
 pub mod membership;
-pub mod missing_voters;
+pub(crate) mod missing_voters;
 pub mod outage;
 pub mod pod;
 pub mod recovery;
-pub mod unhealthy_member;
+pub(crate) mod unhealthy_member;

@@ -11,8 +11,8 @@ use crate::diagnose::finding::{
 use crate::diagnose::log::JudgedLog;
 use crate::model::host::local_etcd::LocalEtcd;
 use crate::model::{
-    ClusterView, MemberGroup, MemberId, MemberState, MemberView, NamedMember, Part, Sentence, Severity,
-    sentence,
+    ClusterView, MemberGroup, MemberId, MemberState, MemberView, NamedMember, Order, Part, Sentence,
+    Severity, sentence,
 };
 
 /// What a finding says after it has ended. A rule that knows more sets [`Finding::past_statement`].
@@ -197,7 +197,7 @@ fn rank(finding: &Finding) -> f64 {
 
 /// The statement is that of the worst member. The lines of the others become evidence.
 fn join(view: &ClusterView, mut group: Vec<Finding>) -> Finding {
-    group.sort_by(|a, b| rank(b).total_cmp(&rank(a)));
+    group.order_by(|a, b| rank(b).total_cmp(&rank(a)));
     let all = MemberGroup::new(view, view.members.iter().filter(|m| m.listed).map(NamedMember::of));
     let mut joined = group.remove(0);
     joined.key.member = None;
@@ -217,19 +217,19 @@ fn join(view: &ClusterView, mut group: Vec<Finding>) -> Finding {
 }
 
 /// Returns the members of a finding, its peers, and the members in its statement.
-pub fn involved_members<'a>(finding: &Finding, view: &'a ClusterView) -> Vec<&'a MemberView> {
+pub(crate) fn involved_members<'a>(finding: &Finding, view: &'a ClusterView) -> Vec<&'a MemberView> {
     let keys = [finding.members.clone(), finding.peers.clone(), finding.named_members()].concat();
     view.members.iter().filter(|m| keys.contains(&MemberKey::of(m))).collect()
 }
 
 /// Most problems cannot be seen on a member that is unhealthy.
-pub fn has_unhealthy_member(finding: &Finding, input: &RuleInput<'_>) -> bool {
+pub(crate) fn has_unhealthy_member(finding: &Finding, input: &RuleInput<'_>) -> bool {
     let members = involved_members(finding, input.evidence);
     members.iter().any(|m| !m.state.is_healthy() && m.state != MemberState::OutOfReach)
 }
 
 /// Returns a command such as `member remove m2`.
-pub fn member_command(verb: &str, m: &MemberView) -> Means {
+pub(crate) fn member_command(verb: &str, m: &MemberView) -> Means {
     m.id.map_or(Means::Advice, |_| Means::Etcdtop(format!("member {verb} {}", m.argument())))
 }
 

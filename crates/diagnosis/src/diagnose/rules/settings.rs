@@ -6,7 +6,7 @@ pub mod configured;
 pub mod identity;
 pub mod proxy;
 pub mod tls;
-pub mod unsafe_settings;
+pub(crate) mod unsafe_settings;
 pub mod urls;
 
 use itertools::Itertools;

@@ -29,7 +29,9 @@ use crate::diagnose::finding::{Finding, FindingKind, Layer, MemberKey, Onset, Pa
 use crate::diagnose::log::JudgedLog;
 use crate::diagnose::readings::{Judgement, Reading, SignalProblem};
 use crate::diagnose::signals::{Signal, Subject, names};
-use crate::model::{ClusterView, MemberGroup, MemberView, NamedMember, Part, Sentence, Severity, sentence};
+use crate::model::{
+    ClusterView, MemberGroup, MemberView, NamedMember, Order, Ordered, Part, Sentence, Severity, sentence,
+};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::UnusualSignal,
@@ -65,7 +67,7 @@ fn unusual_signals(input: &RuleInput<'_>, found: &mut FindingCollector) {
             let mut worst = group
                 .into_iter()
                 .max_set_by_key(|(_, problem)| (problem.severity, problem.life.is_lasting()));
-            worst.sort_by(|(a, _), (b, _)| b.stated_number().total_cmp(&a.stated_number()));
+            worst.order_by(|(a, _), (b, _)| b.stated_number().total_cmp(&a.stated_number()));
             add(input, &worst, found);
         }
     }
@@ -123,7 +125,7 @@ impl Blame {
         let mut ends = members.iter().chain(&peers).unique().cloned().collect_vec();
         if signal.is_of_link() {
             // Only the links of the leader carry data. If one of them breaks, its others work.
-            ends.sort_by_key(|key| Some(key) == view.leader.map(MemberKey::Id).as_ref());
+            ends.order_by_key(|key| Some(key) == view.leader.map(MemberKey::Id).as_ref());
         } else if ends.len() == 2 {
             let names = view.members.iter().filter(|m| ends.contains(&MemberKey::of(m))).map(NamedMember::of);
             let subject = sentence!("between {}", Sentence::join(names, " and "));
@@ -255,7 +257,7 @@ fn max_explained_severity(reading: &Reading, severity: Severity) -> Option<Sever
 fn add_past(input: &RuleInput<'_>, group: &[(&Reading, &SignalProblem)], finding: &mut Finding) {
     let peaks = group.iter().filter_map(|(reading, problem)| Some((*reading, problem.peak?)));
     let (readings, peaks): (Vec<_>, Vec<_>) =
-        peaks.sorted_by(|a, b| b.1.number.total_cmp(&a.1.number)).unzip();
+        peaks.ordered_by(|a, b| b.1.number.total_cmp(&a.1.number)).unzip();
     let Some((highest, peak)) = readings.first().zip(peaks.first()) else { return };
     let blame = Blame::new(input, &readings);
     finding.past_statement = highest.past_statement(*peak, &blame.subject);

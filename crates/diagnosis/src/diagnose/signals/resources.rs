@@ -14,7 +14,6 @@ use crate::advice::reconfigure::restart;
 use crate::diagnose::finding::measurement::{Direction, Unit};
 use crate::diagnose::finding::{Layer, Pane};
 use crate::diagnose::timeline::from_log;
-use crate::model::MemberKey;
 use crate::model::host::clients::ClientOrder;
 use crate::model::host::settings::place::{CPU_LIMIT, IO_LIMIT, MEMORY_LIMIT};
 use crate::model::host::usage::Resource;
@@ -23,6 +22,7 @@ use crate::model::log::Cause;
 use crate::model::metrics::RECENT;
 use crate::model::units::time_between;
 use crate::model::{ClusterEvidence, MemberId, MemberView, MetricsSample};
+use crate::model::{MemberKey, Order};
 
 pub(super) const MIB: f64 = 1024.0 * 1024.0;
 fn slow_disk() -> NextStep {
@@ -606,6 +606,6 @@ fn clock_difference(evidence: &ClusterEvidence, m: &MemberView) -> Option<f64> {
     let own = m.clock?;
     let others = evidence.responding().filter(|other| other.id != m.id).filter_map(|other| other.clock);
     let mut differences: Vec<_> = others.map(|other| own.min_difference(other)).collect();
-    differences.sort_by(f64::total_cmp);
+    differences.order_by(f64::total_cmp);
     differences.get(differences.len().checked_sub(1)? / 2).copied()
 }

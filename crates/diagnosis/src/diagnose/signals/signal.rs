@@ -229,7 +229,7 @@ impl Signal {
     }
 
     /// Returns whether both ends of a link count the same events.
-    pub fn is_of_link(&self) -> bool {
+    pub(crate) fn is_of_link(&self) -> bool {
         self.scope == Scope::Link
     }
 

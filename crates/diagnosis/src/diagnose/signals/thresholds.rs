@@ -8,7 +8,7 @@ use crate::model::{Bytes, Severity};
 
 /// Less in use, in percent of the db size, is worse. 50 is from etcd's alert
 /// `etcdDatabaseHighFragmentationRatio`.
-pub const IN_USE_NOTE: u8 = 75;
+pub(crate) const IN_USE_NOTE: u8 = 75;
 pub const IN_USE_WARNING: u8 = 50;
 
 /// Returns how urgent a defragmentation is. Less in use is never less urgent.

@@ -6,12 +6,12 @@ use itertools::Itertools;
 use jiff::{SignedDuration, Timestamp};
 
 use super::entry::{Entry, EntryKind, Source, Start, StopKind};
-use crate::model::MemberKey;
 use crate::model::metrics::RECENT;
 use crate::model::units::time_between;
+use crate::model::{MemberKey, Order};
 
 /// An operator who tries settings restarts a member this often in a row. More restarts are a loop.
-pub const MAX_QUICK_RESTARTS: usize = 3;
+pub(crate) const MAX_QUICK_RESTARTS: usize = 3;
 /// A member that starts again within less time may be in a restart loop.
 const MIN_PLANNED_UPTIME: Duration = Duration::from_secs(120);
 
@@ -58,7 +58,7 @@ impl Timeline {
 
     pub(super) fn insert(&mut self, new: impl IntoIterator<Item = Entry>) {
         self.0.extend(new);
-        self.0.sort_by_key(|entry| entry.time.latest);
+        self.0.order_by_key(|entry| entry.time.latest);
     }
 
     /// Marks the starts of a member that belong to a loop, and the first one after the boot of its host.

@@ -22,14 +22,14 @@ pub fn runs(report: &LogReport, member: &MemberKey) -> Vec<Entry> {
 }
 
 /// Returns the last stop of this kind, and the starts after it.
-pub fn last_stop(report: &LogReport, kind: StopKind) -> Option<(Timestamp, Vec<Timestamp>)> {
+pub(crate) fn last_stop(report: &LogReport, kind: StopKind) -> Option<(Timestamp, Vec<Timestamp>)> {
     let entries = starts_and_stops(report);
     let stop = entries.iter().rposition(|entry| entry.kind == EntryKind::Stop(kind))?;
     let starts = entries[stop..].iter().filter(|entry| entry.start().is_some());
     Some((entries[stop].time.latest, starts.map(|entry| entry.time.latest).collect()))
 }
 
-pub fn last_start(report: &LogReport) -> Option<Start> {
+pub(crate) fn last_start(report: &LogReport) -> Option<Start> {
     starts_and_stops(report).iter().rev().find_map(Entry::start)
 }
 

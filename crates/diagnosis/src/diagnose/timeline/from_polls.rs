@@ -139,7 +139,7 @@ impl WatchedEvents {
         self.timeline.insert([Entry::lasting(OPERATION, None, time, Source::Journal)]);
     }
 
-    pub fn set_saves(&mut self, times: &[TimeSpan]) {
+    pub(crate) fn set_saves(&mut self, times: &[TimeSpan]) {
         let kind = EntryKind::Operation(Work::Save);
         self.timeline.retain(|known| known.kind != kind);
         self.timeline.insert(times.iter().map(|time| Entry::lasting(kind, None, *time, Source::Journal)));
@@ -165,7 +165,7 @@ impl WatchedEvents {
     }
 
     /// The next view is not compared with the last one.
-    pub fn forget_from(&mut self, at: Timestamp) {
+    pub(crate) fn forget_from(&mut self, at: Timestamp) {
         self.timeline.retain(|entry| match entry.kind {
             OPERATION => entry.time.earliest < at,
             kind => kind != OPEN_OUTAGE && entry.time.latest < at,

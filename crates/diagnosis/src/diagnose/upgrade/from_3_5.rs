@@ -14,7 +14,7 @@ use crate::advice::next_step::NextStep;
 use crate::model::cluster::upgrade::release_of;
 use crate::model::membership::MemberRecord;
 use crate::model::version::{MinorVersion, Release, V3_6};
-use crate::model::{ClusterView, MemberView, Severity, V2Store};
+use crate::model::{ClusterView, MemberView, Ordered, Severity, V2Store};
 
 /// The release that etcd's upgrade guide asks for.
 pub(super) const MIN_3_5: Release = Release(3, 5, 32);
@@ -51,7 +51,7 @@ pub fn members_to_read(view: &ClusterView, target: Option<MinorVersion>) -> Vec<
         .members
         .iter()
         .filter(|m| m.id.is_some() && release_of(m).is_none_or(|r| MinorVersion::from(r).next() == V3_6));
-    members.sorted_by_key(|m| m.id == view.leader).collect()
+    members.ordered_by_key(|m| m.id == view.leader).collect()
 }
 
 pub(super) fn check_member_lists(stores: &[MemberStores]) -> UpgradeCheck {

@@ -33,7 +33,7 @@ impl ClusterChange {
     }
 
     /// Returns the name of a member that is now alone, and was one of several before.
-    pub fn separate_member(&self) -> Option<&UntrustedText> {
+    pub(crate) fn separate_member(&self) -> Option<&UntrustedText> {
         let [(_, name)] = self.after.members.as_slice() else { return None };
         let was_member = self.before.members.iter().any(|(_, former)| former == name);
         if was_member && self.before.members.len() > 1 && self.is_emptied() {

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 
 use super::verdict::{NO_DATA, Verdict, VerdictKind};
 use crate::model::units::time_between;
-use crate::model::{Bytes, ClusterView, MemberView, Revision, Sentence};
+use crate::model::{Bytes, ClusterView, MemberView, Order, Ordered, Revision, Sentence};
 
 /// Verdict of a cluster in the fleet, or why it has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -54,7 +54,7 @@ impl FleetSummary {
     pub fn from_statuses(statuses: impl Iterator<Item = ContextStatus>) -> Self {
         let counts = statuses.counts();
         let total = counts.values().sum();
-        Self { total, counts: counts.into_iter().sorted_by_key(|(s, _)| (s.rank(), *s)).rev().collect() }
+        Self { total, counts: counts.into_iter().ordered_by_key(|(s, _)| (s.rank(), *s)).rev().collect() }
     }
 
     /// Returns a text such as `12 clusters`.
@@ -206,7 +206,7 @@ impl ContextRow {
 
 /// Sorts by the rank of the status, then by name.
 pub fn worst_first(rows: &mut [ContextRow]) {
-    rows.sort_by(|a, b| b.status().rank().cmp(&a.status().rank()).then_with(|| a.context.cmp(&b.context)));
+    rows.order_by(|a, b| b.status().rank().cmp(&a.status().rank()).then_with(|| a.context.cmp(&b.context)));
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ const SEPARATORS: [char; 3] = ['-', '_', '.'];
 
 /// Returns the short form of each name, in the same order.
 /// Different names stay different, and no result is the full name of another member.
-pub fn short_names(full_names: &[String]) -> Vec<&str> {
+pub(crate) fn short_names(full_names: &[String]) -> Vec<&str> {
     // A row that has only a URL must not change the other names. It can even be one of these members.
     // So the host names are shortened, and counted, without such rows.
     let host_names = full_names.iter().filter(|name| is_host_name(name)).map(String::as_str).collect_vec();
@@ -136,7 +136,7 @@ impl ClusterView {
     }
 
     /// Returns whether [`Self::shorten_names`] would change nothing.
-    pub fn is_shortened(&self) -> bool {
+    pub(crate) fn is_shortened(&self) -> bool {
         self.members.iter().map(|m| &m.short_name).eq(&self.find_short_names())
     }
 

@@ -4,8 +4,8 @@ use itertools::Itertools;
 
 use crate::model::text::printable;
 use crate::model::{
-    AlarmKind, ClusterView, MemberGroup, MemberId, MemberKey, MemberView, NamedMember, Part, Sentence,
-    sentence,
+    AlarmKind, ClusterView, MemberGroup, MemberId, MemberKey, MemberView, NamedMember, Order, Ordered, Part,
+    Sentence, sentence,
 };
 
 impl MemberKey {
@@ -36,7 +36,7 @@ impl NamedMember {
 
     /// Uses a name from another source than the row, such as the files of the member. It must be safe to
     /// print.
-    pub fn with_label(row: Option<&MemberView>, name: String) -> Self {
+    pub(crate) fn with_label(row: Option<&MemberView>, name: String) -> Self {
         let key = match row {
             Some(m) => MemberKey::of(m),
             None => MemberKey::Label(name.clone()),
@@ -49,7 +49,7 @@ impl MemberGroup {
     /// Sorts the members as the tables do, so that the text does not change with their values.
     pub fn new(view: &ClusterView, members: impl IntoIterator<Item = NamedMember>) -> Self {
         let mut members = members.into_iter().unique_by(|m| m.key.clone()).collect_vec();
-        members.sort_by_key(|named| view.members.iter().position(|m| MemberKey::of(m) == named.key));
+        members.order_by_key(|named| view.members.iter().position(|m| MemberKey::of(m) == named.key));
         let mut listed = view.members.iter().filter(|m| m.listed).map(MemberKey::of);
         let is_whole_cluster =
             view.member_count() > 1 && listed.all(|key| members.iter().any(|m| m.key == key));
@@ -133,6 +133,6 @@ impl ClusterView {
     /// Returns the names of the members that raised the alarm. It is empty without the alarm.
     pub fn alarm_members(&self, kind: AlarmKind) -> Sentence {
         let members = self.alarm_member_ids(kind).map(|id| self.named(id));
-        Sentence::join(members.sorted_by(|a, b| a.label().cmp(b.label())), ", ")
+        Sentence::join(members.ordered_by(|a, b| a.label().cmp(b.label())), ", ")
     }
 }

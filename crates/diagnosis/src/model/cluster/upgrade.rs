@@ -1,9 +1,7 @@
 //! The versions of the members, and the order of a rolling upgrade.
 
-use itertools::Itertools;
-
 use crate::model::version::{MinorVersion, Release};
-use crate::model::{ClusterView, MemberView, Sentence, sentence};
+use crate::model::{ClusterView, MemberView, Ordered, Sentence, sentence};
 
 /// Returns the release in the last response of the member.
 pub fn release_of(member: &MemberView) -> Option<Release> {
@@ -39,7 +37,7 @@ pub fn downgrade_target(view: &ClusterView) -> Option<MinorVersion> {
 /// The leader is last, so that it changes only once.
 pub fn members_below(view: &ClusterView, target: Release) -> Vec<&MemberView> {
     let older = view.members.iter().filter(|m| m.listed && release_of(m).is_some_and(|r| r < target));
-    older.sorted_by_key(|m| m.id == view.leader).collect()
+    older.ordered_by_key(|m| m.id == view.leader).collect()
 }
 
 /// Returns a text such as `m2, m3, m1 (leader)`.

@@ -14,14 +14,13 @@
 //!
 //! Example: m3 is down and NOSPACE is raised. The verdict is READ-ONLY (6), and not DEGRADED.
 
-use itertools::Itertools;
 use serde::Serialize;
 
 use super::FULL_SHARE;
 use crate::model::member::NO_PASSWORD;
 use crate::model::{
-    AlarmKind, ClusterEvidence, ClusterView, Conflict, Endpoint, MemberState, MemberView, Outage, Part,
-    Sentence, Severity, sentence,
+    AlarmKind, ClusterEvidence, ClusterView, Conflict, Endpoint, MemberState, MemberView, Ordered, Outage,
+    Part, Sentence, Severity, sentence,
 };
 
 /// State of the whole cluster. The worst one is the greatest.
@@ -83,6 +82,7 @@ pub(super) const NO_DATA: &str = "NO DATA";
 
 /// State of the cluster in one line. Both texts are safe to print.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Verdict {
     pub kind: VerdictKind,
     pub headline: String,
@@ -91,14 +91,14 @@ pub struct Verdict {
 }
 
 impl Verdict {
-    pub fn new(kind: VerdictKind, reason: impl Into<Sentence>) -> Self {
+    pub(crate) fn new(kind: VerdictKind, reason: impl Into<Sentence>) -> Self {
         Self { kind, headline: kind.as_str().to_owned(), reason: reason.into() }
     }
 }
 
 /// Returns the state that the polls alone show.
 /// The findings can make the verdict worse: see `diagnose::Diagnoser`.
-pub fn assess_cluster(evidence: &ClusterEvidence) -> Verdict {
+pub(crate) fn assess_cluster(evidence: &ClusterEvidence) -> Verdict {
     if evidence.is_gap() {
         let reason = "Prometheus has no current samples of this cluster".into();
         return Verdict { kind: VerdictKind::Connecting, headline: NO_DATA.into(), reason };
@@ -244,7 +244,7 @@ fn problems(view: &ClusterView) -> Vec<Sentence> {
 
 fn describe_group(group: &[&MemberView]) -> Sentence {
     let Some(m) = group.first() else { return Sentence::default() };
-    let names = Part::members(group.iter().copied().sorted_by_key(|m| m.label()));
+    let names = Part::members(group.iter().copied().ordered_by_key(|m| m.label()));
     let state = match group {
         [_] => m.describe_state(),
         _ => sentence!("{names} {}", m.state.predicate(group.len())),

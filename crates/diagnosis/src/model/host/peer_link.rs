@@ -61,7 +61,7 @@ impl PeerLink {
         !matches!(self.state, LinkState::Open | LinkState::Unknown) || self.loses_packets()
     }
 
-    pub fn loses_packets(&self) -> bool {
+    pub(crate) fn loses_packets(&self) -> bool {
         let Some(traffic) = self.traffic else { return false };
         self.state == LinkState::Stalled
             || traffic.resent >= MIN_RESENT && traffic.resent_share > Some(MAX_RESENT_SHARE)

@@ -20,7 +20,7 @@ use crate::model::installation::{Installation, LocalContainer};
 use crate::model::keys::revisions::is_emptied;
 use crate::model::membership::MemberRecord;
 use crate::model::text::quoted_path;
-use crate::model::{ClusterId, MemberId, NamedMember, Revision, UntrustedText, WriteSample};
+use crate::model::{ClusterId, MemberId, NamedMember, Order, Revision, UntrustedText, WriteSample};
 
 /// The start of the name of a directory with a private copy of the data.
 pub const PRIVATE_COPY: &str = "etcd-copy";
@@ -182,7 +182,7 @@ impl OwnMember {
     }
 
     /// Returns the number of entries that a recovery adds to the db.
-    pub const fn entries_to_replay(&self) -> u64 {
+    pub(crate) const fn entries_to_replay(&self) -> u64 {
         if matches!(self.data, OwnData::Good(_)) { self.unapplied_entries } else { 0 }
     }
 
@@ -197,12 +197,12 @@ impl OwnMember {
     }
 
     /// Returns whether etcd has not joined a cluster since a restore, also one without etcdtop.
-    pub const fn is_unused_restore(&self) -> bool {
+    pub(crate) const fn is_unused_restore(&self) -> bool {
         self.restored_at.is_some() && self.client_urls.is_empty()
     }
 
     /// Returns the entry of this host in a member list. Members of two clusters can have the same id.
-    pub fn entry_in<'a>(&self, members: &'a [MemberRecord]) -> Option<&'a MemberRecord> {
+    pub(crate) fn entry_in<'a>(&self, members: &'a [MemberRecord]) -> Option<&'a MemberRecord> {
         if let Some(entry) = members.iter().find(|m| m.has_peer_url(&self.peer_urls)) {
             return Some(entry);
         }
@@ -228,7 +228,7 @@ pub struct OwnSetup {
 
 impl OwnSetup {
     /// Returns the directory `member` and a separate WAL directory, quoted for a shell.
-    pub fn data_paths(&self) -> Vec<String> {
+    pub(crate) fn data_paths(&self) -> Vec<String> {
         let member = self.data_dir.as_ref().map(|path| path.join("member"));
         member.iter().chain(&self.wal_dir).map(|path| quoted_path(path)).collect()
     }
@@ -267,7 +267,7 @@ impl OwnData {
     }
 
     /// Returns whether nothing is known that keeps etcd from starting with this data.
-    pub const fn may_start(self) -> bool {
+    pub(crate) const fn may_start(self) -> bool {
         matches!(self, Self::Good(_) | Self::Unreadable)
     }
 
@@ -423,12 +423,12 @@ impl RepairEvidence {
     }
 
     /// Returns whether etcd may start with the data directory, and the member has not lost its data.
-    pub fn can_start_with_own_data(&self) -> bool {
+    pub(crate) fn can_start_with_own_data(&self) -> bool {
         self.own.data.may_start() && !self.has_lost_data()
     }
 
     /// Returns the revision to which the only member has gone back, if an earlier run has seen a higher one.
-    pub fn fallen_revision(&self) -> Option<Revision> {
+    pub(crate) fn fallen_revision(&self) -> Option<Revision> {
         if !self.is_alone() || self.own.is_running {
             return None;
         }
@@ -464,7 +464,7 @@ impl RepairEvidence {
         let Some(best) = self.best_copy() else { return Vec::new() };
         let mut candidates = vec![best];
         let mut held: Vec<_> = self.copies.iter().filter(|copy| copy.is_held).collect();
-        held.sort_by_key(|copy| (!copy.is_current, Reverse(copy.written_at)));
+        held.order_by_key(|copy| (!copy.is_current, Reverse(copy.written_at)));
         candidates.extend(held.into_iter().take(MAX_NAMED_HOLDS));
         // A wipe can change the id, and a new host does not know the id of its cluster.
         let newer = self.snapshots().filter(|copy| copy.written_at > best.written_at);
@@ -475,7 +475,7 @@ impl RepairEvidence {
                 candidates.push(last);
             }
         }
-        candidates.sort_by_key(|copy| (!copy.is_current, Reverse(copy.written_at), &copy.path));
+        candidates.order_by_key(|copy| (!copy.is_current, Reverse(copy.written_at), &copy.path));
         candidates.dedup();
         candidates
     }

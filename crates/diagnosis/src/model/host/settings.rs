@@ -103,12 +103,12 @@ impl MemberSettings {
     }
 
     /// Returns whether the URL has an IP address that the host is known to lack.
-    pub fn lacks_address_of(&self, url: &Endpoint) -> bool {
+    pub(crate) fn lacks_address_of(&self, url: &Endpoint) -> bool {
         url.host().parse().is_ok_and(|address| self.lacks_address(address))
     }
 
     /// Returns false for loopback and `0.0.0.0`, and if the addresses are unknown.
-    pub fn lacks_address(&self, address: IpAddr) -> bool {
+    pub(crate) fn lacks_address(&self, address: IpAddr) -> bool {
         let is_everywhere = address.is_loopback() || address.is_unspecified();
         !is_everywhere && !self.addresses.is_empty() && !self.addresses.contains(&address)
     }

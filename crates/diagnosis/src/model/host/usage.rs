@@ -5,13 +5,12 @@ mod attribution;
 use std::fmt;
 use std::time::Duration;
 
-use itertools::Itertools;
 use jiff::Timestamp;
 
 pub use self::attribution::Attribution;
 use super::{DataDisk, HostTotals, MemberHost, cores};
 use crate::model::text::printable;
-use crate::model::{Bytes, UntrustedText};
+use crate::model::{Bytes, Ordered, UntrustedText};
 
 /// A smaller amount would be shown as `0.00 cores`.
 const MIN_AMOUNT: f64 = 0.005;
@@ -207,7 +206,7 @@ impl HostUsage {
     /// Returns the consumers with a known amount, the largest first.
     pub fn ranked(&self, resource: Resource) -> Vec<&Consumer> {
         let known = self.consumers.iter().filter_map(|c| Some((c.amount(resource)?, c)));
-        known.sorted_by(|a, b| b.0.total_cmp(&a.0)).map(|(_, consumer)| consumer).collect()
+        known.ordered_by(|a, b| b.0.total_cmp(&a.0)).map(|(_, consumer)| consumer).collect()
     }
 
     /// Returns the largest consumer that uses anything. Our own work is not load.
@@ -222,7 +221,7 @@ impl HostUsage {
     }
 
     /// Returns a text such as `writes 8.0 MiB/s, and etcd 4.0 KiB/s of it`, about the disks of this etcd.
-    pub fn describe_disk_traffic(&self, etcd_pid: Option<u32>) -> Option<String> {
+    pub(crate) fn describe_disk_traffic(&self, etcd_pid: Option<u32>) -> Option<String> {
         let disk = self.disk?.rates;
         let own = etcd_pid.and_then(|pid| self.of_etcd(pid)?.disk);
         let (verb, total, own) = if disk.reads > disk.writes {

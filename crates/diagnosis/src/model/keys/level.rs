@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::group::{KeyGroup, prefixes, root_of};
 use super::sums::{Summable, share};
+use crate::model::Ordered;
 
 /// Selects the rows of a table: the groups directly below a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,7 +72,7 @@ impl KeyLevel {
         groups: &'a [(KeyGroup, T)],
     ) -> std::vec::IntoIter<&'a (KeyGroup, T)> {
         let rows = groups.iter().filter(|(group, _)| self.is_row(group));
-        rows.sorted_by(|a, b| (b.1.weight(), &a.0).cmp(&(a.1.weight(), &b.0)))
+        rows.ordered_by(|a, b| (b.1.weight(), &a.0).cmp(&(a.1.weight(), &b.0)))
     }
 
     fn is_row(&self, group: &KeyGroup) -> bool {

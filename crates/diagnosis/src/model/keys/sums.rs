@@ -8,6 +8,7 @@ use std::hash::Hash;
 use itertools::Itertools;
 
 use super::group::{KeyGroup, MAX_PATH, prefixes};
+use crate::model::Ordered;
 
 /// A value that is summed by group, such as a count or a size. Sums saturate.
 pub trait Summable: Clone + Default {
@@ -98,7 +99,7 @@ impl<K: Hash + Eq + Clone, T: Summable> LargestSums<K, T> {
         self.sums
             .into_iter()
             .map(|(name, (sum, _))| (name, sum))
-            .sorted_by(|a, b| (b.1.weight(), &a.0).cmp(&(a.1.weight(), &b.0)))
+            .ordered_by(|a, b| (b.1.weight(), &a.0).cmp(&(a.1.weight(), &b.0)))
     }
 }
 

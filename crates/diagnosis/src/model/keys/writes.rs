@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::group::KeyGroup;
 use super::sums::Summable;
-use crate::model::{Bytes, UntrustedText};
+use crate::model::{Bytes, Order, UntrustedText};
 
 /// Number of writers that are counted for each group.
 const WRITERS_PER_GROUP: usize = 8;
@@ -186,7 +186,7 @@ fn add_by_name(sums: &mut Vec<(UntrustedText, u64)>, other: &[(UntrustedText, u6
             sums.truncate(WRITERS_PER_GROUP - 1);
             sums.push((name.clone(), *puts));
         }
-        sums.sort_by_key(|(_, puts)| Reverse(*puts));
+        sums.order_by_key(|(_, puts)| Reverse(*puts));
     }
 }
 

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use super::cause::Cause;
 use super::tally::Tally;
 use crate::model::units::{latency, thousands, time_between};
-use crate::model::{Bytes, UntrustedText};
+use crate::model::{Bytes, Order, UntrustedText};
 
 /// A line of the log, with its repeats.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -111,7 +111,7 @@ impl SlowRequests {
     /// Older requests are not shown.
     pub const MAX_AGE: Duration = Duration::from_secs(300);
     /// A response of this size makes a request slow by itself.
-    pub const LARGE: Bytes = Bytes(5 << 20);
+    pub(crate) const LARGE: Bytes = Bytes(5 << 20);
     const MAX_CLIENTS: usize = 3;
 
     pub fn count(&self) -> u64 {
@@ -178,7 +178,7 @@ impl SlowRequests {
                 None => sums.push(part.clone()),
             }
         }
-        sums.sort_by_key(|sum| Reverse(sum.rank()));
+        sums.order_by_key(|sum| Reverse(sum.rank()));
         sums
     }
 }

@@ -14,7 +14,7 @@ const MAX_TOTALS_AGE: Duration = Duration::from_hours(7 * 24);
 const MIN_INTERVAL: Duration = Duration::from_secs(15);
 const HOUR: Duration = Duration::from_secs(3_600);
 /// A longer time between two scrapes does not show when its events have happened.
-pub const MAX_DATED_SPAN: Duration = Duration::from_mins(15);
+pub(crate) const MAX_DATED_SPAN: Duration = Duration::from_mins(15);
 
 /// The metrics of a member at one time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

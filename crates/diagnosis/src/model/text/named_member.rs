@@ -29,7 +29,7 @@ pub struct NamedMember {
 
 impl NamedMember {
     /// Names a member that is known only from the files of etcd.
-    pub fn from_name(name: &UntrustedText) -> Self {
+    pub(crate) fn from_name(name: &UntrustedText) -> Self {
         Self { key: MemberKey::Label(name.to_string()), name: name.to_string(), short_name: None }
     }
 

@@ -225,7 +225,7 @@ impl Sentence {
     }
 
     /// Like [`Part::members`], for members that have no row, such as those in the files of etcd.
-    pub fn from_names<'a>(names: impl IntoIterator<Item = &'a UntrustedText>) -> Self {
+    pub(crate) fn from_names<'a>(names: impl IntoIterator<Item = &'a UntrustedText>) -> Self {
         Part::Members(names.into_iter().map(NamedMember::from_name).collect_vec().into()).into()
     }
 
@@ -281,7 +281,7 @@ impl Sentence {
     }
 
     /// Returns the clauses with `; ` between them. All but the first are details.
-    pub fn from_clauses(clauses: impl IntoIterator<Item = Self>) -> Self {
+    pub(crate) fn from_clauses(clauses: impl IntoIterator<Item = Self>) -> Self {
         clauses.into_iter().reduce(|all, next| all.with_detail("; ", next)).unwrap_or_default()
     }
 

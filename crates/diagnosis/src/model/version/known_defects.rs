@@ -67,13 +67,13 @@ impl Defect {
 }
 
 /// Returns the defects of a release, the most harmful first, whatever their conditions.
-pub fn defects_of(release: Release) -> impl Iterator<Item = &'static Defect> {
+pub(crate) fn defects_of(release: Release) -> impl Iterator<Item = &'static Defect> {
     DEFECTS.iter().filter(move |d| d.affects(release))
 }
 
 /// Returns the first patch release with all known fixes for the defects of `release`.
 /// `None` if no patch release fixes any.
-pub fn last_fix_for(release: Release) -> Option<Release> {
+pub(crate) fn last_fix_for(release: Release) -> Option<Release> {
     defects_of(release).filter_map(|d| d.fix_for(release)).max()
 }
 
@@ -286,9 +286,9 @@ pub const DEFECTS: &[Defect] = &[
 ];
 
 /// Early releases of 3.5 are not ready for this upgrade.
-pub const UPGRADE_TO_3_6: DefectCondition = DefectCondition::Other("when you upgrade to 3.6");
+pub(crate) const UPGRADE_TO_3_6: DefectCondition = DefectCondition::Other("when you upgrade to 3.6");
 /// Early releases of 3.6 are not ready for this upgrade.
-pub const UPGRADE_TO_3_7: DefectCondition = DefectCondition::Other("when you upgrade to 3.7");
+pub(crate) const UPGRADE_TO_3_7: DefectCondition = DefectCondition::Other("when you upgrade to 3.7");
 
 #[cfg(test)]
 mod tests {

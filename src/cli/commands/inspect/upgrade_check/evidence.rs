@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 
 use crate::diagnose::upgrade::{MemberLists, MemberStores, UpgradeEvidence, members_to_read};
 use crate::etcd::v2::read_v2_store;
@@ -20,6 +19,7 @@ use crate::model::version::flags::LocalMember;
 use crate::model::version::{MinorVersion, Release, V3_5};
 use crate::model::{Bytes, ClusterView, ListedMember, MemberId, MemberView, V2Store};
 use crate::os::activity::{Activity, unless_stalled};
+use crate::os::task::spawn_blocking;
 use crate::snapshot::stored_members;
 
 /// A disk that reads nothing for this time hangs.

@@ -6,6 +6,7 @@ use crate::dashboard::state::State;
 use crate::dashboard::ui::text::lines::bold;
 use crate::dashboard::ui::widgets::bar::bar;
 use crate::dashboard::ui::widgets::table::{Column, Priority, TablePane};
+use crate::model::Order;
 use crate::model::keys::{KeyGroup, UNKNOWN_WRITER, WriteCounts, WriteReport, share};
 use crate::model::units::thousands;
 
@@ -23,7 +24,7 @@ pub struct TopList {
 impl TopList {
     fn new(title: &'static str, unit: &'static str, rows: impl Iterator<Item = TopRow>) -> Self {
         let mut rows: Vec<_> = rows.collect();
-        rows.sort_by_key(|(_, number, _)| Reverse(*number));
+        rows.order_by_key(|(_, number, _)| Reverse(*number));
         rows.truncate(MAX_ROWS);
         Self { title, unit, rows }
     }

@@ -6,7 +6,7 @@ use super::super::{no_space, pane, press, state, text};
 use crate::advice::change::Change;
 use crate::dashboard::state::State;
 use crate::diagnose::{Finding, RuleId};
-use crate::model::{ClusterEvidence, Severity, Verdict, VerdictKind};
+use crate::model::{ClusterEvidence, Severity, VerdictKind};
 use crate::model::{Part, Sentence};
 use crate::testing::{AWS_NAMES, cluster_without_findings, healthy, with_names};
 
@@ -65,7 +65,8 @@ fn with_findings(evidence: &ClusterEvidence, count: usize, severity: Severity) -
         s.shown.diagnosis.findings_mut().push(finding);
     }
     if count > 0 && severity == Severity::Warning && !s.shown.verdict().kind.is_incident() {
-        *s.shown.diagnosis.verdict_mut() = Verdict::new(VerdictKind::Warning, s.shown.findings()[0].line());
+        *s.shown.diagnosis.verdict_mut() =
+            crate::testing::test_verdict(VerdictKind::Warning, s.shown.findings()[0].line());
     }
     s
 }

@@ -13,7 +13,7 @@ use crate::model::text::quoted_path;
 use crate::model::{NamedMember, Sentence, sentence};
 
 /// Returns the line of a last resort. A narrow place keeps only its condition.
-pub fn describe_lost_quorum(condition: impl Into<Sentence>) -> Sentence {
+pub(crate) fn describe_lost_quorum(condition: impl Into<Sentence>) -> Sentence {
     condition.into().with_detail(", ", "the quorum cannot return")
 }
 

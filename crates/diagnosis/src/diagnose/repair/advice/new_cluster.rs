@@ -92,7 +92,7 @@ fn recover_on_best_host(evidence: &RepairEvidence) -> Change {
 }
 
 /// Returns whether the only member can start, and a file may have data that its db lacks.
-pub fn needs_choice_before_start(evidence: &RepairEvidence) -> bool {
+pub(crate) fn needs_choice_before_start(evidence: &RepairEvidence) -> bool {
     // With a reset, the operator has chosen the data.
     if evidence.own.origin == DataOrigin::Reset {
         return false;
@@ -119,7 +119,7 @@ pub(super) fn advise_start_or_restore(evidence: &RepairEvidence) -> NextStep {
 }
 
 /// `best` loses the fewest writes.
-pub fn advise_new_cluster(evidence: &RepairEvidence, best: &RepairSource) -> NextStep {
+pub(crate) fn advise_new_cluster(evidence: &RepairEvidence, best: &RepairSource) -> NextStep {
     let mut on_members = search_members(evidence);
     let mut condition = "you have found no newer copy of the data";
     if !on_members.steps().is_empty() {

@@ -13,7 +13,7 @@ use crate::model::installation::Installation;
 use crate::model::text::quoted_path;
 use crate::model::{Sentence, UntrustedText, sentence};
 
-pub const REMOVE_FORCE_FLAG: &str = "remove --force-new-cluster from its settings";
+pub(crate) const REMOVE_FORCE_FLAG: &str = "remove --force-new-cluster from its settings";
 
 pub(super) fn advise_start(own: &OwnMember) -> Change {
     remove_force_flag(&own.setup).then(own.setup.installation.start_advice())
@@ -83,7 +83,7 @@ fn db_path(setup: &OwnSetup) -> PathBuf {
 
 /// Returns the steps that give etcd the state of its db before the newest transaction.
 /// bbolt's own tool makes the repair, on a copy.
-pub fn advise_revert(setup: &OwnSetup, previous: PreviousDb) -> NextStep {
+pub(crate) fn advise_revert(setup: &OwnSetup, previous: PreviousDb) -> NextStep {
     /// Before 1.4, the command has other arguments.
     const INSTALL_BBOLT: &str = "GOBIN=/usr/local/bin go install go.etcd.io/bbolt/cmd/bbolt@v1.4.3";
     let db = quoted_path(&db_path(setup));

@@ -37,7 +37,7 @@ pub(super) fn after_stop(evidence: &RepairEvidence) -> RepairEvidence {
 }
 
 /// Returns the step for the members that do not respond. They may be in a crash loop.
-pub fn stop_silent_members(evidence: &RepairEvidence) -> Change {
+pub(crate) fn stop_silent_members(evidence: &RepairEvidence) -> Change {
     let silent = started_members(evidence).filter(|peer| peer.running().is_none());
     stop_on(evidence, labels(silent)).only_if("even if it seems down").into()
 }

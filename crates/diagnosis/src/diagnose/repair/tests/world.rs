@@ -8,7 +8,7 @@ use crate::model::installation::InstallationKind;
 use crate::model::membership::MemberRecord;
 use crate::model::{ClusterId, MemberId, Revision};
 
-pub const OLD_CLUSTER: u64 = 1;
+pub(crate) const OLD_CLUSTER: u64 = 1;
 pub const NEWEST: i64 = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumIter)]
@@ -158,13 +158,13 @@ impl World {
     }
 
     /// Returns whether the member is a voter with a leader, in a cluster that has the real data.
-    pub fn accepts_writes(&self, host: usize) -> bool {
+    pub(crate) fn accepts_writes(&self, host: usize) -> bool {
         self.has_leader(host)
             && self.running_disk(host).is_some_and(|d| !d.is_emptied && self.is_voter(d, host))
     }
 
     /// Returns the ids of the clusters that accept writes.
-    pub fn working_clusters(&self) -> std::collections::BTreeSet<u64> {
+    pub(crate) fn working_clusters(&self) -> std::collections::BTreeSet<u64> {
         let working = (0..self.hosts.len()).filter(|host| self.accepts_writes(*host));
         working.filter_map(|host| Some(self.running_disk(host)?.cluster)).collect()
     }
@@ -180,7 +180,7 @@ impl World {
     }
 
     /// Returns whether the host has a copy of the old cluster, which it can compare with other members.
-    pub fn has_old_history(&self, host: usize) -> bool {
+    pub(crate) fn has_old_history(&self, host: usize) -> bool {
         let has_snapshot = host == 0 && self.snapshot.is_some();
         match &self.hosts[host].disk {
             Some(disk) if disk.is_emptied => has_snapshot && self.remembered.is_some(),

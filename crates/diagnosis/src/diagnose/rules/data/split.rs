@@ -11,7 +11,7 @@ use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView};
 
 /// Returns whether a member on another host is down, and may have writes that its cluster has lost.
 /// If it starts, the leader may overwrite that copy.
-pub fn may_have_only_copy(evidence: &ClusterEvidence, m: &MemberView) -> bool {
+pub(crate) fn may_have_only_copy(evidence: &ClusterEvidence, m: &MemberView) -> bool {
     let Some(change) = evidence.alarming_change() else { return false };
     // A new id with similar data is a restore.
     let has_lost_data = change.before.cluster_id == change.after.cluster_id || change.is_emptied();
@@ -27,13 +27,13 @@ pub fn may_have_only_copy(evidence: &ClusterEvidence, m: &MemberView) -> bool {
 }
 
 /// Returns whether the responding members are the rest of a cluster whose other members were restored.
-pub fn is_left_behind(view: &ClusterView) -> bool {
+pub(crate) fn is_left_behind(view: &ClusterView) -> bool {
     view.outage().is_some()
         && view.members.iter().any(|m| m.separate.is_some_and(|other| other.has_our_members))
 }
 
 /// Returns whether the polls show the restored cluster of this host, and `m` has not joined it.
-pub fn waits_for_restore(evidence: &ClusterEvidence, m: &MemberView) -> bool {
+pub(crate) fn waits_for_restore(evidence: &ClusterEvidence, m: &MemberView) -> bool {
     if !is_restored_cluster(evidence) || m.state == MemberState::Connecting {
         return false;
     }
@@ -54,12 +54,12 @@ fn is_restored_cluster(evidence: &ClusterEvidence) -> bool {
 }
 
 /// Returns whether a member is in another cluster that has writes of its own.
-pub fn has_second_cluster(evidence: &ClusterEvidence) -> bool {
+pub(crate) fn has_second_cluster(evidence: &ClusterEvidence) -> bool {
     evidence.members.iter().any(|m| m.separate.is_some() && !is_empty_cluster(evidence, m))
 }
 
 /// Returns whether a member has started without its data, as a cluster of its own.
-pub fn is_empty_cluster(evidence: &ClusterEvidence, m: &MemberView) -> bool {
+pub(crate) fn is_empty_cluster(evidence: &ClusterEvidence, m: &MemberView) -> bool {
     if !m.separate.is_some_and(|other| other.is_emptied) {
         return false;
     }

@@ -412,7 +412,7 @@ fn report_loop(log: &JudgedLog<'_>, runs: &[EtcdRun], found: &mut FindingCollect
 
 /// Adds the errors before the last exit to a finding about restarts.
 /// The steps for a known error replace its own, unless the finding has a cause already.
-pub fn add_last_errors(log: &JudgedLog<'_>, finding: &mut Finding) {
+pub(crate) fn add_last_errors(log: &JudgedLog<'_>, finding: &mut Finding) {
     let Some((exit_at, later_starts)) = last_stop(log.report, StopKind::Error) else { return };
     if later_starts.len() > 1 {
         return;

@@ -20,12 +20,12 @@ use crate::model::log::{Cause, LogError};
 use crate::model::text::quoted_path;
 use crate::model::{ClusterView, Endpoint, Sentence, UntrustedText, sentence};
 
-pub fn diagnose_again() -> NextStep {
+pub(crate) fn diagnose_again() -> NextStep {
     harmless!("diagnose again").by_etcdtop("diagnose")
 }
 
 /// Returns whether `file` explains a logged error.
-pub fn is_about_denied_file(error: &LogError, file: &DeniedFile) -> bool {
+pub(crate) fn is_about_denied_file(error: &LogError, file: &DeniedFile) -> bool {
     match error.known {
         Some(Cause::NoPermission | Cause::FileError) => true,
         // etcd 3.4 leaves the error of the system out of some messages, so the path has to match.
@@ -36,7 +36,7 @@ pub fn is_about_denied_file(error: &LogError, file: &DeniedFile) -> bool {
 
 /// Returns the cause and the next step.
 /// The image can have a file too, so only the log proves that one is missing.
-pub fn describe_unmounted_file(etcd: &LocalEtcd, error: &LogError) -> Option<(String, NextStep)> {
+pub(crate) fn describe_unmounted_file(etcd: &LocalEtcd, error: &LogError) -> Option<(String, NextStep)> {
     let files = &etcd.obstacles.unmounted_files;
     let file =
         files.iter().find(|f| error.quote.raw().contains(&format!(" {}: no such file", f.path.display())))?;
@@ -49,7 +49,7 @@ pub fn describe_unmounted_file(etcd: &LocalEtcd, error: &LogError) -> Option<(St
 }
 
 /// Returns a step if only this member was polled. The others may have a quorum, which a stop would end.
-pub fn ask_other_hosts(view: &ClusterView, etcd: &LocalEtcd) -> Option<NextStep> {
+pub(crate) fn ask_other_hosts(view: &ClusterView, etcd: &LocalEtcd) -> Option<NextStep> {
     let [only] = view.members.as_slice() else { return None };
     if only.listed {
         return None;
@@ -74,7 +74,7 @@ fn guess_client_url(peer_url: &UntrustedText, own: &Endpoint) -> Option<Endpoint
 }
 
 /// Returns the repair for an error whose condition holds now.
-pub fn advise_on_measured_error(etcd: &LocalEtcd, cause: Cause) -> NextStep {
+pub(crate) fn advise_on_measured_error(etcd: &LocalEtcd, cause: Cause) -> NextStep {
     let installation = &etcd.installation;
     let general = cause.repair(installation).map_or_default(Change::measured);
     match cause {
@@ -87,7 +87,7 @@ pub fn advise_on_measured_error(etcd: &LocalEtcd, cause: Cause) -> NextStep {
 
 /// Returns the look that decides, and the repair with its condition.
 /// Returns `None` if the repair depends on the other members.
-pub fn advise_on_untested_error(etcd: &LocalEtcd, error: &LogError) -> Option<NextStep> {
+pub(crate) fn advise_on_untested_error(etcd: &LocalEtcd, error: &LogError) -> Option<NextStep> {
     let general = error.advice(&etcd.installation)?;
     Some(match error.known? {
         Cause::QuotaFull => etcd.installation.no_space_exit_advice().map_or(general, Change::measured),
@@ -99,7 +99,7 @@ pub fn advise_on_untested_error(etcd: &LocalEtcd, error: &LogError) -> Option<Ne
 }
 
 /// Returns the files with the flags, for an error that names no flag.
-pub fn describe_setting_files(etcd: &LocalEtcd) -> Option<Sentence> {
+pub(crate) fn describe_setting_files(etcd: &LocalEtcd) -> Option<Sentence> {
     let files = etcd.settings.files.places.iter().filter_map(|place| place.file.as_ref()).unique().join(", ");
     if files.is_empty() {
         return None;
@@ -108,7 +108,7 @@ pub fn describe_setting_files(etcd: &LocalEtcd) -> Option<Sentence> {
 }
 
 /// Returns the settings whose name, path or address is in an error.
-pub fn settings_in_error(etcd: &LocalEtcd, error: &LogError) -> Vec<String> {
+pub(crate) fn settings_in_error(etcd: &LocalEtcd, error: &LogError) -> Vec<String> {
     let places = etcd.settings.files.places.iter();
     let named = places.filter(|place| error.words().any(|word| refers_to(word, place)));
     named.map(|place| place.name.clone()).collect()

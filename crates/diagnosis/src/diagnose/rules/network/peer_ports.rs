@@ -25,7 +25,7 @@ use crate::model::host::peer_probe::{CertificateState, PeerProbe, PortState};
 use crate::model::log::Cause;
 use crate::model::text::printable;
 use crate::model::{
-    ClusterEvidence, MemberGroup, MemberView, NamedMember, Part, Sentence, Severity, sentence,
+    ClusterEvidence, MemberGroup, MemberView, NamedMember, Order, Ordered, Part, Sentence, Severity, sentence,
 };
 
 pub const RULES: &[Rule] = &[
@@ -258,7 +258,7 @@ fn describe_failure(
 ) -> (Sentence, NextStep) {
     let ports = group.iter().filter_map(|m| m.probe.url.tcp_port()).unique().join(", ");
     let names = Part::Members(
-        group.iter().map(ProbedMember::name).sorted_by(|a, b| a.label().cmp(b.label())).collect_vec().into(),
+        group.iter().map(ProbedMember::name).ordered_by(|a, b| a.label().cmp(b.label())).collect_vec().into(),
     );
     let hosts = group.iter().map(|m| printable(m.probe.url.host())).sorted().dedup().join(", ");
     let addresses = group.iter().map(|m| m.probe.url.host_and_port()).sorted().dedup().join(", ");
@@ -323,7 +323,7 @@ fn probed(evidence: &ClusterEvidence) -> Vec<ProbedMember<'_>> {
             members.push(ProbedMember { row, probe });
         }
     }
-    members.sort_by_key(|m| !m.probe.is_own);
+    members.order_by_key(|m| !m.probe.is_own);
     members
 }
 
@@ -364,12 +364,12 @@ fn with_wrong_certificate(evidence: &ClusterEvidence) -> Vec<ProbedMember<'_>> {
 
 /// Returns whether the probes show a certificate that keeps `m` from joining.
 /// They know more than the files and the log of one host.
-pub fn has_certificate_cause(evidence: &ClusterEvidence, m: &MemberView) -> bool {
+pub(crate) fn has_certificate_cause(evidence: &ClusterEvidence, m: &MemberView) -> bool {
     cut_off(evidence, &with_wrong_certificate(evidence)).into_iter().any(|other| std::ptr::eq(other, m))
 }
 
 /// Returns whether this host cannot resolve the name of a peer.
 /// etcd then also rejects a good certificate that has this name.
-pub fn has_unknown_name(evidence: &ClusterEvidence) -> bool {
+pub(crate) fn has_unknown_name(evidence: &ClusterEvidence) -> bool {
     probed(evidence).iter().any(|m| !m.probe.is_own && m.probe.state == PortState::UnknownName)
 }

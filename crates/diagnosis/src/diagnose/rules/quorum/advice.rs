@@ -35,7 +35,7 @@ pub fn severity_of(evidence: &ClusterEvidence, m: &MemberView) -> Severity {
 
 /// Returns `None` if the member needs no finding, or another finding covers its state.
 /// `host` is the name of its host in the steps.
-pub fn advise_on_member(input: &RuleInput<'_>, m: &MemberView, host: &str) -> Option<NextStep> {
+pub(crate) fn advise_on_member(input: &RuleInput<'_>, m: &MemberView, host: &str) -> Option<NextStep> {
     let evidence = input.evidence;
     // The finding about the outage has the reason already.
     if evidence.members.iter().all(is_rejected) || (m.state == MemberState::NoLeader && has_outage(evidence))
@@ -142,7 +142,7 @@ fn advise_on_unreachable(evidence: &ClusterEvidence, m: &MemberView) -> NextStep
 }
 
 /// Returns the steps for a host that gives no reply. The likeliest cause is first.
-pub fn advise_on_silent_host(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
+pub(crate) fn advise_on_silent_host(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
     if evidence.seems_local(m) {
         return evidence.cause_advice(m).then(m.unblock_advice());
     }
@@ -254,24 +254,24 @@ fn find_log<'a>(evidence: &'a ClusterEvidence, m: &MemberView) -> Option<&'a Log
 }
 
 /// Returns whether the cluster does not work, as far as the polls and the peer check show.
-pub fn has_outage(evidence: &ClusterEvidence) -> bool {
+pub(crate) fn has_outage(evidence: &ClusterEvidence) -> bool {
     evidence.outage().is_some() && !evidence.has_peer_quorum()
 }
 
-pub fn is_closed_on_loopback(m: &MemberView) -> bool {
+pub(crate) fn is_closed_on_loopback(m: &MemberView) -> bool {
     matches!(m.state, MemberState::Unreachable | MemberState::Refused)
         && m.remedy_steps.is_empty()
         && m.endpoint.as_ref().is_some_and(Endpoint::is_loopback)
 }
 
-pub fn advise_on_loopback(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
+pub(crate) fn advise_on_loopback(evidence: &ClusterEvidence, m: &MemberView) -> NextStep {
     evidence
         .cause_advice(m)
         .then(Change::new("open it again").only_if("if you use a tunnel, and it has closed"))
 }
 
 /// etcd listens as soon as it starts. It responds after it has loaded its data and joined a quorum.
-pub fn advise_on_waiting(evidence: &ClusterEvidence) -> NextStep {
+pub(crate) fn advise_on_waiting(evidence: &ClusterEvidence) -> NextStep {
     let is_only_member = matches!(&evidence.members[..], [only] if only.listed);
     if is_only_member || repair_evidence(evidence).is_some_and(|facts| facts.is_alone()) {
         return harmless!("wait: after a start, etcd loads its data");
@@ -288,7 +288,7 @@ pub fn advise_on_waiting(evidence: &ClusterEvidence) -> NextStep {
     harmless!("check {} first: after a start, etcd waits for a quorum", refusing)
 }
 
-pub fn check_certificates() -> NextStep {
+pub(crate) fn check_certificates() -> NextStep {
     harmless!("check certificates").by_etcdtop("config show")
 }
 

@@ -35,7 +35,7 @@ pub struct PodCause {
 }
 
 /// Returns `None` if the member has no pod, or the pod shows no cause.
-pub fn find_cause(evidence: &ClusterEvidence, m: &MemberView) -> Option<PodCause> {
+pub(crate) fn find_cause(evidence: &ClusterEvidence, m: &MemberView) -> Option<PodCause> {
     let report = evidence.pod_report_of(m)?;
     if report.state != PodState::Running && m.state.is_responding() {
         return None;

@@ -12,7 +12,7 @@ use crate::diagnose::rules::rule::FindingCollector;
 use crate::model::Severity;
 use crate::model::host::settings::{ApiServerProblem, ApiServerReport, TlsProblem};
 
-pub fn cannot_connect(input: &RuleInput<'_>, found: &mut FindingCollector) {
+pub(crate) fn cannot_connect(input: &RuleInput<'_>, found: &mut FindingCollector) {
     let Some((etcd, row)) = input.evidence.local_row().filter(|(_, m)| m.state.is_healthy()) else { return };
     let Some(report) = &etcd.settings.api_server else { return };
     let ApiServerReport { source, url, listeners, problem, has_other_url } = report;

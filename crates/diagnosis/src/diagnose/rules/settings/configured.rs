@@ -65,7 +65,7 @@ impl ConfiguredMember<'_> {
     }
 
     /// A member publishes these three settings at each start. They show a change of its config file.
-    pub fn unpublished_settings(&self) -> impl Iterator<Item = &'static str> {
+    pub(crate) fn unpublished_settings(&self) -> impl Iterator<Item = &'static str> {
         let listed = parse_urls(&self.row.client_urls);
         let advertised = self.settings.urls("advertise-client-urls");
         let has_unlisted = advertised.iter().any(|url| !url.is_default_client_url() && !listed.contains(url));
@@ -80,7 +80,7 @@ impl ConfiguredMember<'_> {
 
     /// Returns the peer URLs of the settings if the member list has none of them.
     /// The result is empty otherwise.
-    pub fn unlisted_peer_urls(&self) -> Vec<Endpoint> {
+    pub(crate) fn unlisted_peer_urls(&self) -> Vec<Endpoint> {
         let listed = parse_urls(&self.row.peer_urls);
         let mut urls = self.settings.urls("initial-advertise-peer-urls");
         // etcd can replace its default with the address of the host.

@@ -62,7 +62,7 @@ fn runs_with_its_name(peer: &Peer) -> bool {
     peer.running().is_some_and(|etcd| etcd.members.iter().any(|m| m.name == peer.record.name))
 }
 
-pub fn started_alone(input: &RuleInput<'_>, found: &mut FindingCollector) {
+pub(crate) fn started_alone(input: &RuleInput<'_>, found: &mut FindingCollector) {
     let evidence = input.evidence;
     if evidence.member_count() != 1 {
         return;
@@ -144,7 +144,7 @@ fn advise_on_keeping_own_data(m: &ConfiguredMember<'_>, others: &str, first_peer
     save.then(Change::new("add each").by_etcdtop(add).only_if(keep))
 }
 
-pub fn peer_url_differs(input: &RuleInput<'_>, found: &mut FindingCollector) {
+pub(crate) fn peer_url_differs(input: &RuleInput<'_>, found: &mut FindingCollector) {
     address_differs(input, found);
     // A change of the member list needs a quorum.
     if input.evidence.outage().is_some() {
@@ -195,7 +195,10 @@ fn update_command(m: &MemberView, urls: &[Endpoint]) -> Means {
 }
 
 /// Returns the cause and the next step for a member that is not healthy because its host has another address.
-pub fn describe_new_address(evidence: &ClusterEvidence, etcd: &LocalEtcd) -> Option<(String, NextStep)> {
+pub(crate) fn describe_new_address(
+    evidence: &ClusterEvidence,
+    etcd: &LocalEtcd,
+) -> Option<(String, NextStep)> {
     let lost = find_lost_listener(&etcd.settings.settings);
     if let Some(lost) = lost.filter(|lost| etcd.has_process() && !lost.may_float) {
         return Some((lost.text.clone(), lost.advice(&etcd.installation)));

@@ -22,7 +22,7 @@ use crate::model::log::Cause;
 use crate::model::text::printable;
 use crate::model::{ClusterEvidence, ClusterView, Endpoint, Severity, UntrustedText, sentence};
 
-pub fn check_proxy(evidence: &ClusterEvidence, found: &mut FindingCollector) {
+pub(crate) fn check_proxy(evidence: &ClusterEvidence, found: &mut FindingCollector) {
     let Some((etcd, row)) = evidence.local_row() else { return };
     let Some((text, next)) = describe_proxy(evidence, etcd) else { return };
     // A proxy can also let the requests pass. The member then waits only if its peers are down.
@@ -38,7 +38,7 @@ pub fn check_proxy(evidence: &ClusterEvidence, found: &mut FindingCollector) {
 }
 
 /// Returns the words after the name of the member, and the next step, if a proxy applies to a peer.
-pub fn describe_proxy(view: &ClusterView, etcd: &LocalEtcd) -> Option<(String, NextStep)> {
+pub(crate) fn describe_proxy(view: &ClusterView, etcd: &LocalEtcd) -> Option<(String, NextStep)> {
     let files = &etcd.settings.files;
     let no_proxy = files.place_of("NO_PROXY");
     let exceptions = no_proxy.and_then(|place| place.value.as_ref()).map_or("", UntrustedText::raw);

@@ -63,7 +63,7 @@ fn may_be_harmless(
 }
 
 /// Returns the setting, the cause and the next step for a member that runs and finds no leader.
-pub fn describe_peer_problem(
+pub(crate) fn describe_peer_problem(
     view: &ClusterView,
     etcd: &LocalEtcd,
 ) -> Option<(&'static str, String, NextStep)> {

@@ -28,7 +28,7 @@ impl ConfiguredMember<'_> {
     }
 
     /// Returns whether the peer URL in the member list is known to have no address of this host.
-    pub fn is_peer_url_elsewhere(&self) -> bool {
+    pub(crate) fn is_peer_url_elsewhere(&self) -> bool {
         self.peer_addresses()
             .is_some_and(|all| all.iter().all(|address| self.settings.lacks_address(*address)))
     }
@@ -56,7 +56,7 @@ pub struct LostListener {
     pub may_float: bool,
 }
 
-pub fn find_lost_listener(settings: &MemberSettings) -> Option<LostListener> {
+pub(crate) fn find_lost_listener(settings: &MemberSettings) -> Option<LostListener> {
     let all = LISTENERS.into_iter().filter_map(|setting| {
         let (lost, kept): (Vec<_>, Vec<_>) =
             settings.urls(setting).into_iter().partition(|url| settings.lacks_address_of(url));
@@ -163,7 +163,7 @@ fn check_peer_url(input: &RuleInput<'_>, m: &ConfiguredMember<'_>, found: &mut F
 
 /// Returns the client URLs of a member that lead each client to its own host, if the cluster has several
 /// hosts.
-pub fn local_client_urls(evidence: &ClusterEvidence, m: &MemberView) -> Vec<Endpoint> {
+pub(crate) fn local_client_urls(evidence: &ClusterEvidence, m: &MemberView) -> Vec<Endpoint> {
     let own = parse_urls(&m.client_urls).into_iter().filter(is_local).collect_vec();
     if own.is_empty() {
         return own;

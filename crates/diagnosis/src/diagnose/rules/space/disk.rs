@@ -95,7 +95,7 @@ fn full_disks<'a>(input: &RuleInput<'a>, m: &MemberView) -> &'a [FullDisk] {
 }
 
 /// Shows what takes the space of `disk` below the line of the finding.
-pub fn add_large_files(finding: &mut Finding, disk: Option<&FullDisk>) {
+pub(crate) fn add_large_files(finding: &mut Finding, disk: Option<&FullDisk>) {
     finding.observations.extend(disk.iter().flat_map(|disk| disk.describe()).map(Into::into));
 }
 

@@ -20,7 +20,7 @@ use crate::diagnose::finding::measurement::{Measurement, Unit};
 use crate::diagnose::finding::{FindingKind, Pane, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, has_unhealthy_member};
 use crate::diagnose::signals::thresholds::{self, IN_USE_NOTE, IN_USE_WARNING, to_share};
-use crate::model::{Bytes, MemberView, Part, Sentence, Severity, sentence};
+use crate::model::{Bytes, MemberView, Order, Part, Sentence, Severity, sentence};
 
 pub const RULES: &[Rule] = &[Rule {
     id: RuleId::Fragmented,
@@ -70,7 +70,7 @@ fn fragmented_dbs<'a>(input: &RuleInput<'a>) -> Vec<FragmentedDb<'a>> {
     if dbs.iter().any(|db| !db.member.learner) {
         dbs.retain(|db| !db.member.learner);
     }
-    dbs.sort_by(|a, b| a.share_in_use().total_cmp(&b.share_in_use()));
+    dbs.order_by(|a, b| a.share_in_use().total_cmp(&b.share_in_use()));
     dbs
 }
 

@@ -21,7 +21,7 @@ use crate::diagnose::evidence::RuleInput;
 use crate::model::keys::{KeyGroup, KeyLevel, KeySizes, SizeEstimate};
 use crate::model::text::shortened;
 use crate::model::units::{percent, thousands};
-use crate::model::{Bytes, Revision};
+use crate::model::{Bytes, Ordered, Revision};
 
 /// From this share of the bytes on, a compaction frees too little.
 const FULL_SHARE: f64 = 0.8;
@@ -120,12 +120,12 @@ fn describe_groups<'a>(
     let describe = |(group, size): (&KeyGroup, Bytes)| {
         format!("{qualifier}{} is {}", percent(size.share_of(total)), shortened(&group.label(), 60))
     };
-    groups.sorted_by_key(|(_, size)| Reverse(*size)).map(describe).collect()
+    groups.ordered_by_key(|(_, size)| Reverse(*size)).map(describe).collect()
 }
 
 /// Returns the number of live keys if there are few old revisions.
 /// The counts cannot show that these are large.
-pub fn count_if_most(input: &RuleInput<'_>) -> Option<u64> {
+pub(crate) fn count_if_most(input: &RuleInput<'_>) -> Option<u64> {
     let keys = input.fresh_metrics().filter_map(|sample| sample.keys).max()?;
     let (kept, compact_revision) = input.kept_revisions()?;
     // Before the first compaction, the kept revisions include the one that has created each key.

@@ -30,7 +30,7 @@ use crate::diagnose::rules::rule::{FindingCollector, Past, Rule, has_unhealthy_m
 use crate::diagnose::signals::thresholds::to_share;
 use crate::model::cluster::{FULL_SHARE, MOSTLY_IN_USE, QUOTA_CRITICAL, QUOTA_WARNING, quota_severity};
 use crate::model::host::clients::ClientOrder;
-use crate::model::{Bytes, ClusterView, MemberView, Part, Quota, Sentence, Severity, sentence};
+use crate::model::{Bytes, ClusterView, MemberView, Order, Part, Quota, Sentence, Severity, sentence};
 
 /// The largest quota that etcd suggests.
 const MAX_QUOTA: Bytes = Bytes(8 << 30);
@@ -117,7 +117,7 @@ fn quota_use(view: &ClusterView) -> Vec<QuotaUse<'_>> {
             all.push(QuotaUse { member, size, quota });
         }
     }
-    all.sort_by(|a, b| b.share().total_cmp(&a.share()));
+    all.order_by(|a, b| b.share().total_cmp(&a.share()));
     all
 }
 
@@ -184,7 +184,7 @@ pub(super) fn describe_sizes(m: &MemberView, size: Bytes) -> Sentence {
 }
 
 /// Returns `None` unless a db is full, and less than half of its quota is in use.
-pub fn describe_free_pages(input: &RuleInput<'_>) -> Option<Sentence> {
+pub(crate) fn describe_free_pages(input: &RuleInput<'_>) -> Option<Sentence> {
     let db = full_db(input.evidence)?;
     let in_use = db.member.in_use()?;
     if in_use.share_of(db.quota) >= MOSTLY_IN_USE {
@@ -203,7 +203,7 @@ fn quota_soon(input: &RuleInput<'_>, found: &mut FindingCollector) {
             filling.push((m, growth));
         }
     }
-    filling.sort_by_key(|(_, growth)| growth.full_in);
+    filling.order_by_key(|(_, growth)| growth.full_in);
     let Some((_, earliest)) = filling.first() else { return };
 
     let mut line = if earliest.full_in.as_secs() == 0 {

@@ -16,7 +16,7 @@ use crate::model::keys::revisions::revisions_to_keep;
 use crate::model::units::{age, thousands, time_between};
 
 /// From this share of the quota in use, a defragmentation alone does not help.
-pub const FULL_IN_USE: f64 = 0.8;
+pub(crate) const FULL_IN_USE: f64 = 0.8;
 /// A suggested retention needs this share of the quota.
 /// Between two compactions, etcd keeps up to twice as much.
 const GOOD_SHARE: f64 = 0.25;
@@ -28,7 +28,7 @@ pub struct LongRetention {
 }
 
 /// Returns whether there is evidence that Kubernetes uses this cluster, and compacts it.
-pub fn has_api_server(input: &RuleInput<'_>) -> bool {
+pub(crate) fn has_api_server(input: &RuleInput<'_>) -> bool {
     let mut hosts = input.evidence.members.iter().filter_map(|m| input.evidence.known_host(m));
     match hosts.find_map(|host| host.api_server_interval.as_ref().ok()) {
         Some(interval) => !is_zero(interval),
@@ -49,7 +49,7 @@ pub fn configured(input: &RuleInput<'_>) -> Option<Retention> {
 }
 
 /// Returns the share of the quota that is in use, if most revisions in the db are old ones.
-pub fn share_of_old_revisions(input: &RuleInput<'_>) -> Option<f64> {
+pub(crate) fn share_of_old_revisions(input: &RuleInput<'_>) -> Option<f64> {
     let (kept, _) = input.kept_revisions()?;
     let keys = input.fresh_metrics().filter_map(|sample| sample.keys).max()?;
     if kept / 2 <= keys {
@@ -100,7 +100,7 @@ pub fn find(input: &RuleInput<'_>) -> Option<LongRetention> {
 }
 
 /// Returns the share in use from which the db counts as full.
-pub fn full_share(input: &RuleInput<'_>) -> f64 {
+pub(crate) fn full_share(input: &RuleInput<'_>) -> f64 {
     if input.evidence.has_no_space() { MOSTLY_IN_USE } else { FULL_IN_USE }
 }
 

@@ -102,7 +102,7 @@ impl HostUsage {
     }
 
     /// Returns the large consumer that is known to have the most traffic on the disks of etcd.
-    pub fn main_disk_user(&self) -> Option<&Consumer> {
+    pub(crate) fn main_disk_user(&self) -> Option<&Consumer> {
         let rest = self.unassigned_disk_rate()?;
         let large = self.large_consumers(Resource::Disk);
         if let Some(top) = large.iter().find(|consumer| consumer.is_per_disk)
@@ -118,13 +118,13 @@ impl HostUsage {
     }
 
     /// Returns false if the busy time of etcd's disks is unknown.
-    pub fn is_disk_saturated(&self) -> bool {
+    pub(crate) fn is_disk_saturated(&self) -> bool {
         self.disk.is_some_and(|disk| disk.busy.max(disk.layer_busy) >= SATURATED)
     }
 
     /// Returns whether the disks of etcd transfer far more than all consumers together.
     /// The kernel writes back the data of a program also after that program has ended.
-    pub fn has_unexplained_disk_traffic(&self) -> bool {
+    pub(crate) fn has_unexplained_disk_traffic(&self) -> bool {
         let Some(disk) = self.disk else { return false };
         let explained = self.sum(Resource::Disk, |_| true);
         disk.rates.total().as_f64() >= MIN_DISK_RATE.as_f64() + MAX_AMPLIFICATION * explained

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use itertools::Itertools;
 
 use crate::lab::view::raft_log::{RaftLogDiagram, RaftLogRow};
+use crate::model::Ordered;
 
 /// The most important kind is first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,7 +29,7 @@ pub fn fitting_rows(
 ) -> Vec<&RaftLogRow> {
     let rows = &logs.rows;
     let mut chosen = BTreeSet::new();
-    for i in (0..rows.len()).sorted_by_cached_key(|i| (importance(logs, *i), Reverse(*i))) {
+    for i in (0..rows.len()).ordered_by_cached_key(|i| (importance(logs, *i), Reverse(*i))) {
         chosen.insert(i);
         let shown = chosen.iter().map(|i| &rows[*i]);
         let gaps = shown.clone().tuple_windows().filter(|(a, b)| entries_between(a, b) > 0).count();
