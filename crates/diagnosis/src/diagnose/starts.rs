@@ -42,3 +42,25 @@ impl FindingStarts {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::advice::change::harmless;
+    use crate::model::Severity;
+    use crate::testing::test_time;
+
+    #[test]
+    fn start_in_the_past_moves_with_the_clock() {
+        let findings = [Finding::example(Severity::Warning, "line", harmless!("see it"), &[])];
+        let key = &findings[0].key;
+        let hour = SignedDuration::from_hours(1);
+        for by in [hour, -hour] {
+            let start = test_time() - SignedDuration::from_mins(10);
+            let past = Some((test_time(), BTreeMap::from([(key.clone(), start)])));
+            let mut starts = FindingStarts { past, ..FindingStarts::default() };
+            starts.set_clock(by);
+            assert_eq!(starts.update(&findings, test_time() + by)[key], start + by);
+        }
+    }
+}

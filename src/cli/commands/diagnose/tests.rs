@@ -11,10 +11,10 @@ use crate::advice::next_step::Action;
 use crate::cli::args::Cli;
 use crate::cli::output::{StreamStyle, TextReport};
 use crate::dashboard::state::Keymap;
-use crate::diagnose::{Diagnoser, Finding, FindingKind, OutageRole, Sources};
+use crate::diagnose::{Diagnoser, Diagnosis, Finding, FindingKind, OutageRole, Sources};
 use crate::model::{ClusterEvidence, ConnectionFlags, Severity, VerdictKind};
 use crate::testing::recorded_states::{NAMES, STATES, recorded_states, recorded_views};
-use crate::testing::{cluster_without_findings, free_disk, host_usage, with_host, with_names};
+use crate::testing::{cluster_without_findings, free_disk, host_usage, test_verdict, with_host, with_names};
 
 mod short_text;
 
@@ -153,13 +153,10 @@ fn finding(severity: Severity, name: &str) -> Finding {
 fn printed_parts(findings: &[Finding], explain: bool) -> String {
     let keys = Keymap::default();
     let is_critical = findings[0].severity == Severity::Critical;
-    let verdict = crate::testing::test_verdict(
-        if is_critical { VerdictKind::Critical } else { VerdictKind::Warning },
-        "",
-    );
+    let verdict = test_verdict(if is_critical { VerdictKind::Critical } else { VerdictKind::Warning }, "");
     let report = DiagnosisReport::new(
         &keys,
-        crate::diagnose::Diagnosis::example(cluster_without_findings(1), verdict, findings.to_vec()),
+        Diagnosis::example(cluster_without_findings(1), verdict, findings.to_vec()),
     );
     let text = render(&report, explain);
     text.split([' ', '.', ':', '\n'])
@@ -203,9 +200,8 @@ fn start_of_the_observation_is_not_the_start_of_a_problem() {
     {
         let mut findings = vec![finding(Severity::Warning, "w")];
         findings[0].since = Some(ago(seconds));
-        let verdict = crate::testing::test_verdict(VerdictKind::Warning, "");
-        let mut report =
-            DiagnosisReport::new(&keys, crate::diagnose::Diagnosis::example(view.clone(), verdict, findings));
+        let verdict = test_verdict(VerdictKind::Warning, "");
+        let mut report = DiagnosisReport::new(&keys, Diagnosis::example(view.clone(), verdict, findings));
         report.observed_since = Some(ago(6));
         assert!(
             render(&report, false).contains(&format!("line-w, {expected}")),
@@ -239,11 +235,21 @@ fn commands_of_findings_exist() {
 #[test]
 fn first_line_does_not_blame_a_warning_for_a_worse_verdict() {
     let keys = Keymap::default();
-    let verdict = crate::testing::test_verdict(VerdictKind::Degraded, "m3 is starting");
+    let verdict = test_verdict(VerdictKind::Degraded, "m3 is starting");
     let findings = vec![finding(Severity::Warning, "w")];
-    let report = DiagnosisReport::new(
-        &keys,
-        crate::diagnose::Diagnosis::example(cluster_without_findings(3), verdict, findings),
-    );
+    let report =
+        DiagnosisReport::new(&keys, Diagnosis::example(cluster_without_findings(3), verdict, findings));
     assert_eq!(render(&report, false).lines().next(), Some("DEGRADED  m3 is starting"));
+}
+
+#[test]
+fn report_from_prometheus_lists_no_signals() {
+    let keys = Keymap::default();
+    for is_from_prometheus in [false, true] {
+        let mut evidence = cluster_without_findings(3);
+        evidence.is_from_prometheus = is_from_prometheus;
+        let diagnosis = Diagnoser::once(&evidence, &Sources::default());
+        assert!(!diagnosis.signals().is_empty());
+        assert_eq!(DiagnosisReport::new(&keys, diagnosis).signals().is_empty(), is_from_prometheus);
+    }
 }
