@@ -15,10 +15,9 @@ impl<'a> Iterator for Fields<'a> {
 
     fn next(&mut self) -> Option<Self::Item> {
         // Names are short, and have no escapes.
-        let mut quotes = self.0.bytes().enumerate().filter(|(_, b)| *b == b'"');
-        let (start, end) = (quotes.next()?.0, quotes.next()?.0);
-        let (name, rest) = (&self.0[start + 1..end], &self.0[end + 1..]);
-        let rest = &rest[rest.bytes().position(|b| b != b':' && b != b' ')?..];
+        let (_, rest) = split_at_quote(self.0)?;
+        let (name, rest) = split_at_quote(rest)?;
+        let rest = &rest[rest.as_bytes().iter().position(|b| *b != b':' && *b != b' ')?..];
         let (value, rest) = match rest.as_bytes()[0] {
             b'"' => split_string(&rest[1..]),
             b'{' | b'[' => ("", after_nested(rest).unwrap_or_default()),
@@ -29,12 +28,19 @@ impl<'a> Iterator for Fields<'a> {
     }
 }
 
+fn split_at_quote(text: &str) -> Option<(&str, &str)> {
+    let at = text.as_bytes().iter().position(|b| *b == b'"')?;
+    Some((&text[..at], &text[at + 1..]))
+}
+
 /// Splits a text that starts inside a string at the closing quote.
 pub(crate) fn split_string(text: &str) -> (&str, &str) {
     let (bytes, mut start) = (text.as_bytes(), 0);
     while let Some(length) = memchr(b'"', &bytes[start..]) {
         let end = start + length;
-        if bytes[start..end].iter().rev().take_while(|b| **b == b'\\').count() % 2 == 0 {
+        let part = &bytes[start..end];
+        let backslashes = part.len() - part.iter().rposition(|b| *b != b'\\').map_or(0, |at| at + 1);
+        if backslashes % 2 == 0 {
             return (&text[..end], &text[end + 1..]);
         }
         start = end + 1;
