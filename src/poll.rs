@@ -19,6 +19,7 @@ mod options;
 pub(crate) mod peer_check;
 mod supervisor;
 
+// Tests name the result of `PollHandle::follow_lease_path`.
 pub use crate::os::task::TaskGroup;
 pub(crate) use endpoint::metrics_scraper::scrape_once;
 pub(crate) use handle::confirm_hidden;

@@ -1,7 +1,7 @@
 //! Starts tasks on the runtime.
 //!
 //! Tokio compiles its task code again for each type of future and of result. These functions box both, so
-//! that the program has one copy.
+//! that their callers share one copy.
 
 use std::any::Any;
 use std::marker::PhantomData;

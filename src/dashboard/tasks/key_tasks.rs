@@ -29,7 +29,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 type EventSender = mpsc::Sender<KeysEvent>;
 
-/// A task ends when its `JoinSet` is dropped.
+/// A task ends when its `TaskGroup` is dropped.
 pub(crate) struct KeyTasks {
     /// The reader is `None` until the cluster is polled.
     pub(crate) reader: Option<KeyReader>,

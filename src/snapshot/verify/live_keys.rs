@@ -62,9 +62,9 @@ impl LiveKeys {
     }
 }
 
-#[cfg_attr(not(test), expect(clippy::disallowed_methods, reason = "the list can have millions of items"))]
 fn keep_last_changes(list: &mut Vec<u64>) {
     // The sort is stable, so the changes of a key stay in their order.
+    #[expect(clippy::disallowed_methods, reason = "the list can have millions of items")]
     list.sort_by_key(|entry| entry & !FLAGS);
     list.dedup_by(|later, kept| {
         let is_same_key = *later & !FLAGS == *kept & !FLAGS;

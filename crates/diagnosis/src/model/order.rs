@@ -51,9 +51,9 @@ pub trait Ordered: Iterator + Sized {
 impl<I: Iterator> Ordered for I {}
 
 /// Returns for each position the position of the item that belongs there.
-#[cfg_attr(not(test), expect(clippy::disallowed_methods, reason = "the shared copy"))]
 fn sort_positions(count: usize, compare: &mut dyn FnMut(usize, usize) -> Ordering) -> Vec<usize> {
     let mut positions: Vec<usize> = (0..count).collect();
+    #[expect(clippy::disallowed_methods, reason = "the shared copy")]
     positions.sort_by(|a, b| compare(*a, *b));
     positions
 }

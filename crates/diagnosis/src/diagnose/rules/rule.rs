@@ -43,7 +43,7 @@ impl Past {
 #[derive(Debug)]
 pub struct Rule {
     pub id: RuleId,
-    /// See [`Finding::label`].
+    /// At most 13 characters. See [`Finding::label`].
     pub label: &'static str,
     /// What it means, and what etcd does internally.
     pub meaning: &'static str,
