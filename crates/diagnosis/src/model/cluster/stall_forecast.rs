@@ -6,12 +6,14 @@
 use std::fmt;
 use std::time::Duration;
 
+use itertools::Itertools;
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::model::cluster::defragmentation::{Defragmentation, DefragmentationState, StallSource};
 use crate::model::metrics::RECENT;
 use crate::model::units::time_between;
-use crate::model::{Bytes, MemberView};
+use crate::model::{Bytes, MemberId, MemberView};
 
 /// Bytes a second, for a member that was never measured. Our benchmarks reach up to twice as much.
 const USUAL_RATE: f64 = 100.0 * 1024.0 * 1024.0;
@@ -38,8 +40,8 @@ pub enum ForecastSource {
     Log,
     #[strum(to_string = "metrics")]
     Metrics,
-    /// A member that the same operation has defragmented.
-    #[strum(to_string = "previous member")]
+    /// Another member, in the same operation or in an earlier one.
+    #[strum(to_string = "other member")]
     OtherMember,
     #[strum(to_string = "estimate")]
     Size,
@@ -60,7 +62,9 @@ impl StallForecast {
     /// Chooses the best evidence. `slow_sync` is the time of an fsync, if a finding calls the disk slow.
     pub fn new(m: &MemberView, past: &[Defragmentation], slow_sync: Option<Duration>) -> Self {
         let in_use = m.in_use().or(m.db_size()).unwrap_or_default();
-        let forecast = Self::from_past(m, past, in_use).unwrap_or_else(|| Self::from_size(in_use));
+        let own = m.id.and_then(|id| Self::from_past(id, m.status_at, past, in_use));
+        let measured = own.or_else(|| Self::from_other_members(m, past, in_use));
+        let forecast = measured.unwrap_or_else(|| Self::from_size(in_use));
         let Some(sync) = slow_sync else { return forecast };
         let slow = Self::from_slow_disk(m, in_use, sync);
         if slow.time > forecast.time { slow } else { forecast }
@@ -97,9 +101,22 @@ impl StallForecast {
         Self { time, in_use: Some(in_use), source: ForecastSource::OtherMember }
     }
 
-    /// Scales the stall of the last defragmentation to the size in use now.
-    fn from_past(m: &MemberView, past: &[Defragmentation], in_use: Bytes) -> Option<Self> {
-        let last = last_defragmentation(m, past)?;
+    /// Members usually have the same kind of disk, so the slowest of them says more than the size.
+    fn from_other_members(m: &MemberView, past: &[Defragmentation], in_use: Bytes) -> Option<Self> {
+        let ids = past.iter().map(|old| old.member).unique();
+        let forecasts = ids.filter_map(|id| Self::from_past(id, m.status_at, past, in_use));
+        let slowest = forecasts.max_by_key(|forecast| forecast.time)?;
+        Some(Self { source: ForecastSource::OtherMember, ..slowest })
+    }
+
+    /// Scales the stall of the last defragmentation of a member to the size in use now.
+    fn from_past(
+        id: MemberId,
+        now: Option<Timestamp>,
+        past: &[Defragmentation],
+        in_use: Bytes,
+    ) -> Option<Self> {
+        let last = last_defragmentation(id, now, past)?;
         let source = match last.source {
             StallSource::Journal => ForecastSource::Journal,
             StallSource::Log => ForecastSource::Log,
@@ -188,11 +205,15 @@ impl fmt::Display for StallForecast {
 
 /// Returns the last finished defragmentation of a member. A counter without times can include a later one.
 /// Then the longer stall counts, unless the last known one is from this hour.
-fn last_defragmentation<'a>(m: &MemberView, past: &'a [Defragmentation]) -> Option<&'a Defragmentation> {
-    let own = past.iter().filter(|old| Some(old.member) == m.id && old.state == DefragmentationState::Done);
-    let own = own.filter(|old| !has_expired(old, m));
+fn last_defragmentation(
+    id: MemberId,
+    now: Option<Timestamp>,
+    past: &[Defragmentation],
+) -> Option<&Defragmentation> {
+    let own = past.iter().filter(|old| old.member == id && old.state == DefragmentationState::Done);
+    let own = own.filter(|old| !has_expired(old, now));
     let last = own.clone().max_by_key(|old| old.from)?;
-    if m.status_at.is_some_and(|now| time_between(last.from, now) <= RECENT) {
+    if now.is_some_and(|now| time_between(last.from, now) <= RECENT) {
         return Some(last);
     }
     let possibly_last = own.filter(|old| old.to >= last.from);
@@ -201,8 +222,8 @@ fn last_defragmentation<'a>(m: &MemberView, past: &'a [Defragmentation]) -> Opti
 
 /// The earliest possible start counts, because a counter of `/metrics` is new in each scrape.
 /// A time in the future comes from a wrong clock, and expires too.
-fn has_expired(old: &Defragmentation, m: &MemberView) -> bool {
-    m.status_at.is_some_and(|now| now.duration_since(old.from).unsigned_abs() > MAX_MEASUREMENT_AGE)
+fn has_expired(old: &Defragmentation, now: Option<Timestamp>) -> bool {
+    now.is_some_and(|now| now.duration_since(old.from).unsigned_abs() > MAX_MEASUREMENT_AGE)
 }
 
 fn bytes_to_copy(in_use: Bytes) -> f64 {
@@ -250,6 +271,26 @@ mod tests {
             (vec![yesterday], Some(Duration::from_millis(500)), (86, ForecastSource::SlowDisk)),
         ] {
             let forecast = StallForecast::new(&member(2_000), &past, slow_sync);
+            assert_eq!((forecast.time.as_secs(), forecast.source), expected);
+        }
+    }
+
+    #[test]
+    fn slowest_other_member_replaces_only_the_estimate() {
+        use ForecastSource::{Journal, OtherMember, Size};
+        let own = past(StallSource::Journal, 1, 5_000, Some(200));
+        let other = |id, hours_ago, millis| Defragmentation {
+            member: MemberId(id),
+            ..past(StallSource::Journal, hours_ago, millis, Some(100))
+        };
+        let failed = Defragmentation { state: DefragmentationState::Unfinished, ..other(7, 1, 90_000) };
+        for (past, expected) in [
+            (vec![other(7, 24, 13_000), other(8, 24, 22_000)], (44, OtherMember)),
+            (vec![other(7, 48, 60_000), other(7, 24, 13_000)], (26, OtherMember)),
+            (vec![other(7, 24, 13_000), own], (5, Journal)),
+            (vec![other(7, 46 * 24, 13_000), failed], (2, Size)),
+        ] {
+            let forecast = StallForecast::new(&member(200), &past, None);
             assert_eq!((forecast.time.as_secs(), forecast.source), expected);
         }
     }
