@@ -186,7 +186,7 @@ static OTHER_ACTIONS: &[Action] = &[
     action!(ReplaceMember, "replace_member", [], Change, "remove the selected member, and add a new one"),
     action!(Recover, "recover", ["R"], Change, "recover from NOSPACE with one plan", "recover"),
     action!(Delete, "delete", ["X"], Change, "delete the selected key or prefix", "delete"),
-    action!(Resume, "resume", ["o"], Change, "resume the interrupted operation", "resume"),
+    action!(Resume, "resume", ["o"], Change, "resume an unfinished operation", "resume"),
     action!(Stop, "stop", ["x"], Change, "stop after the current step", "stop"),
     action!(HashCheck, "hash_check", ["H"], Change, "hash check: compare all members", "hash check"),
     action!(Verify, "verify", ["v"], Display, "verify every byte of the snapshot", "verify"),

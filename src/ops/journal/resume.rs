@@ -1,4 +1,4 @@
-//! Which interrupted operation can be resumed, and what is left of it.
+//! Which operation can be resumed, and what is left of it.
 
 use super::history::{OperationHistory, PastOperation};
 use crate::model::ClusterView;
@@ -53,7 +53,25 @@ impl OperationHistory {
         open.into_iter().min_by_key(|past| past.is_perf_check())
     }
 
-    /// Returns what is left to do of an interrupted operation.
+    /// Returns what the key for resuming continues: an interrupted operation, or else the last defragmentation
+    /// if it was stopped. A stop is a decision of the user, so it gives no finding and no warning.
+    pub fn operation_to_resume(&self) -> Option<&PastOperation> {
+        if let Some(interrupted) = self.resumable_operation() {
+            return Some(interrupted);
+        }
+        let at = self
+            .operations
+            .iter()
+            .rposition(|past| matches!(past.request, Some(PlanRequest::Defragment(_))))?;
+        let last = &self.operations[at];
+        let is_stopped = matches!(last.end, Some(OperationOutcome::StoppedByUser(_)));
+        if !is_stopped || dispatch::is_superseded(last, &self.operations[at + 1..]) {
+            return None;
+        }
+        Some(last)
+    }
+
+    /// Returns what is left to do of an operation.
     pub fn remaining_request(
         &self,
         past: &PastOperation,

@@ -68,7 +68,7 @@ fn other_journal_writer(journal: &OperationHistory, own: Option<&PlanId>) -> Opt
 /// another cluster.
 pub(crate) fn mark_resumed(plan: &mut Plan, past: &PastOperation) {
     plan.continues = Some(past.plan.clone());
-    plan.consequences.insert(0, "Resumes the interrupted operation with its remaining steps.".into());
+    plan.consequences.insert(0, "Resumes the operation with its remaining steps.".into());
     let selector = if plan.endpoints.is_empty() { &plan.cluster_name } else { &plan.endpoints };
     if !past.selector().is_empty() && past.selector() != selector {
         let line = format!(

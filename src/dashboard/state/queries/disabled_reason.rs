@@ -312,8 +312,8 @@ fn check_change(id: ActionId, state: &State) -> Reason {
         ActionId::Recover if state.newest().evidence().alarm_members(AlarmKind::NoSpace).is_empty() => {
             Some("no NOSPACE alarm is raised")
         }
-        ActionId::Resume if state.shown.operations.history.resumable_operation().is_none() => {
-            Some("there is no interrupted operation")
+        ActionId::Resume if state.shown.operations.history.operation_to_resume().is_none() => {
+            Some("there is no operation to resume")
         }
         ActionId::Disarm if state.newest().evidence().alarms.is_empty() => Some("no alarm is raised"),
         _ => None,

@@ -54,8 +54,8 @@ pub(super) fn open_for_member(state: &mut State, id: ActionId, member: Option<Me
 
 fn resume(state: &mut State) {
     let history = &state.newest().operations.history;
-    let (Some(interrupted), None) = (history.resumable_operation(), history.running_elsewhere()) else {
-        return state.show_error("there is no interrupted operation");
+    let (Some(interrupted), None) = (history.operation_to_resume(), history.running_elsewhere()) else {
+        return state.show_error("there is no operation to resume");
     };
     match history.remaining_request(interrupted, state.newest().evidence()) {
         Ok(request) => open_request(state, request, Some(interrupted.clone())),
@@ -88,7 +88,7 @@ fn guard_against_accident(state: &mut State) {
 pub(super) fn plan_again(state: &mut State) {
     let Some(Overlay::Plan(dialog)) = &state.overlay else { return };
     let Observation { diagnosis, operations, .. } = state.newest();
-    let resumable = operations.history.resumable_operation().map(|past| &past.plan);
+    let resumable = operations.history.operation_to_resume().map(|past| &past.plan);
     if !dialog.can_update(diagnosis.evidence(), &operations.probes)
         || dialog.resumed.as_ref().is_some_and(|past| Some(&past.plan) != resumable)
     {

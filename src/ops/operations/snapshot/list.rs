@@ -103,7 +103,7 @@ impl SnapshotLister {
     pub(crate) async fn check_journal(&self, history: &mut OperationHistory, directory: &Path) {
         self.list_elsewhere(history, directory).await;
         // Only an operation that can be resumed is worth a read.
-        if history.resumable_operation().is_none_or(|past| past.record.is_none()) {
+        if history.operation_to_resume().is_none_or(|past| past.record.is_none()) {
             return;
         }
         let record = self.record().await.as_ref().map(RecordMark::new);

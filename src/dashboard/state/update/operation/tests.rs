@@ -246,3 +246,44 @@ fn operation_from_a_file_is_shown_with_short_names() {
     view.members[0].name = "cp1.example.com".into();
     assert_eq!(past.title.with_short_names(state_with(view).shown.evidence()), "Defragmentation of cp2");
 }
+
+#[test]
+fn stopped_defragmentation_can_be_resumed_and_is_no_finding() {
+    use crate::ops::journal::history::{OperationHistory, PastOperation, PastStep};
+    use crate::ops::outcome::{OperationOutcome, StepOutcome, StopPoint, StopReason};
+    use crate::ops::plan::{DefragOptions, PlanId, PlanRequest, StepAction};
+
+    let ids: Vec<_> = healthy(3).members.iter().filter_map(|m| m.id).collect();
+    let run = |name: &str, done: usize, end| PastOperation {
+        plan: PlanId(name.into()),
+        request: Some(PlanRequest::Defragment(DefragOptions::default())),
+        steps: Vec::from_iter(ids.iter().rev().enumerate().map(|(number, member)| PastStep {
+            action: Some(StepAction::Defragment { member: *member }),
+            is_started: number < done,
+            end: (number < done).then_some(StepOutcome::Done),
+            ..PastStep::default()
+        })),
+        end: Some(end),
+        ..PastOperation::default()
+    };
+    let stop = |cause| OperationOutcome::StoppedByUser(StopPoint { cause, place: "here".into() });
+    for (operations, expected) in [
+        (vec![run("a", 1, stop(StopReason::User))], &ids[..2]),
+        (vec![run("a", 1, stop(StopReason::User)), run("b", 2, stop(StopReason::CtrlC))], &ids[..1]),
+        (vec![run("a", 1, stop(StopReason::User)), run("b", 3, OperationOutcome::Done)], &[]),
+        (vec![run("a", 3, stop(StopReason::User))], &[]),
+        (vec![run("a", 1, OperationOutcome::Failed("why".into()))], &[]),
+    ] {
+        let mut s = state_with(healthy(3));
+        let journal = OperationHistory { operations, ..OperationHistory::default() };
+        update(&mut s, Message::Recorded(RecordingEntry::Journal(Box::new(journal))));
+        assert!(s.shown.findings().iter().all(|f| f.key.rule != crate::diagnose::RuleId::Interrupted));
+        press(&mut s, "o");
+        let mut planned = Vec::new();
+        if let Some(Overlay::Plan(dialog)) = &s.overlay {
+            planned.extend(dialog.plan.steps.iter().filter_map(|step| step.action.defragmented_member()));
+        }
+        planned.sort();
+        assert_eq!(planned, expected);
+    }
+}

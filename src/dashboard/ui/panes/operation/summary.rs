@@ -251,6 +251,11 @@ fn result(state: &State, end: &OperationOutcome, operation: &Operation) -> Vec<S
         OperationOutcome::Done => format!("done in {}", short_duration(progress.elapsed)).into(),
         other => other.describe(),
     }];
+    if state.shown.operations.history.operation_to_resume().is_some_and(|past| past.plan == operation.plan.id)
+        && matches!(end, OperationOutcome::StoppedByUser(_))
+    {
+        parts.push(sentence!("{} resumes it", key_of(state, ActionId::Resume)));
+    }
     if let Some(held) = operation.held_snapshot() {
         parts.push(sentence!("but {}", held.loss.to_string()));
         parts.push(sentence!("the previous snapshot is held: {}", name_of(&held.file)));
