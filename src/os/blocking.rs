@@ -53,7 +53,7 @@ impl<S: Send + 'static> BlockingState<S> {
     }
 }
 
-/// It is not generic, so that the code of threads and channels is compiled once.
+/// A generic function would add a copy of the thread and channel code for each caller.
 fn run_in_thread(limit: Duration, work: Box<dyn FnOnce() -> BoxedResult + Send>) -> Option<BoxedResult> {
     let (sender, result) = mpsc::channel();
     thread::Builder::new().spawn(move || drop(sender.send(work()))).ok()?;

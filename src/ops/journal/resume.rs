@@ -53,8 +53,8 @@ impl OperationHistory {
         open.into_iter().min_by_key(|past| past.is_perf_check())
     }
 
-    /// Returns what the key for resuming continues: an interrupted operation, or else the last defragmentation
-    /// if it was stopped. A stop is a decision of the user, so it gives no finding and no warning.
+    /// Returns the interrupted operation. Without one, returns the last defragmentation if it was stopped.
+    /// A stop is a decision of the user, so it gives no finding and no warning.
     pub fn operation_to_resume(&self) -> Option<&PastOperation> {
         if let Some(interrupted) = self.resumable_operation() {
             return Some(interrupted);

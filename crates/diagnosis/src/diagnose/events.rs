@@ -31,7 +31,7 @@ const KEPT_EVENTS: usize = 8;
 /// After a longer time, the same line is a new event.
 const MAX_REPEAT_TIME: Duration = Duration::from_secs(5);
 
-/// Remembers what was reported, so that each event appears once.
+/// Keeps the reported events, to avoid duplicates.
 #[derive(Clone, Debug, Default)]
 pub(super) struct EventTracker {
     /// While Prometheus has no samples, this is the last evidence with some.

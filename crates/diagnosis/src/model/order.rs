@@ -50,7 +50,7 @@ pub trait Ordered: Iterator + Sized {
 
 impl<I: Iterator> Ordered for I {}
 
-/// Returns for each position the position of the item that belongs there.
+/// Returns the indexes of the items in sorted order.
 fn sort_positions(count: usize, compare: &mut dyn FnMut(usize, usize) -> Ordering) -> Vec<usize> {
     let mut positions: Vec<usize> = (0..count).collect();
     #[expect(clippy::disallowed_methods, reason = "the shared copy")]

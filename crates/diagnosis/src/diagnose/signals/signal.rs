@@ -50,7 +50,7 @@ pub struct Signal {
     /// `{bound}` is a value that can be higher.
     pub text: &'static str,
     /// The same after the problem has ended. `{}` is the peak, as in `up to 1.2 s`.
-    /// Only a signal whose `limits` have a note has it.
+    /// Leave it empty unless `limits` has a note.
     pub past_text: &'static str,
     pub meaning: &'static str,
     /// `{pid}` is the process of the member. `{peer_host}` and `{peer_port}` are from the URL of the peer.
