@@ -23,7 +23,8 @@ struct Crash {
 async fn receive_snapshot(host: &RestoreHost) -> Crash {
     host.install_etcdutl(NEWEST, "");
     host.install_etcd(NEWEST, "");
-    let extra_args = vec!["--snapshot-count=5".into(), "--snapshot-catchup-entries=1".into()];
+    // With fewer entries, a follower that starts slowly gets a snapshot. Then the leader keeps its log for 30 s.
+    let extra_args = vec!["--snapshot-count=5".into(), "--snapshot-catchup-entries=50".into()];
     let mut cluster = TestCluster::start(SandboxOptions { extra_args, ..SandboxOptions::default() }).await;
     commit_db(&cluster, host).await;
     cluster.shut_down(0).await;
