@@ -4,6 +4,7 @@
 mod count;
 mod estimate;
 mod kept_writes;
+mod last_writes;
 mod reader;
 mod sample;
 mod sizes;
@@ -13,6 +14,7 @@ mod writes;
 
 pub use count::{KeyLister, count_keys};
 pub use estimate::estimate_sizes;
+pub use last_writes::read_last_writes;
 pub use reader::{KeyReader, KeysError, MemberReader};
 pub use sizes::{read_kept_writes, read_sizes, read_temporary_snapshot};
 pub use tally::WriteTally;

@@ -162,7 +162,10 @@ impl Collector {
     /// Reads the operations of etcdtop, and this host. After `limit`, the host is read on in the background.
     pub async fn read_sources(&mut self, reach: Reach, limit: Duration) {
         let reads_host = reach == Reach::ClusterAndHost;
-        let host = reads_host.then(|| spawn(read_host(self.poll.handle(), Arc::clone(&self.evidence))));
+        let mut host = None;
+        if reads_host {
+            host = Some(spawn(read_host(self.poll.handle(), Arc::clone(&self.evidence))));
+        }
         let started_at = Instant::now();
         self.read_operations().await;
         if let Some(host) = host {

@@ -60,7 +60,7 @@ pub fn run(
     args.start_output();
     print_warnings(settings);
     let deadline = deadline_after(args.timeout);
-    let run = run_async(Box::pin(run_plan(settings, command, request, deadline)))?;
+    let run = run_async(run_plan(settings, command, request, deadline))?;
     run.print(output_format(settings));
     run.print_last_line();
     if let Some(file) = &args.metrics_file {

@@ -113,6 +113,10 @@ fn parse_line(line: &[u8], sample: &mut MetricsSample) -> Option<()> {
         }
         b"process_cpu_seconds_total" => sample.cpu_millis = millis(rest),
         b"etcd_disk_backend_defrag_duration_seconds_sum" => sample.defragmentation_millis = millis(rest),
+        b"etcd_disk_backend_defrag_blocking_duration_seconds_sum" => sample.blocking_millis = millis(rest),
+        b"etcd_server_feature_enabled" if label(rest, b"name")? == b"NonBlockingDefrag" => {
+            sample.has_non_blocking_defrag = count(rest)? > 0;
+        }
         b"process_start_time_seconds" => sample.started_at = value(rest).and_then(unix_time),
         _ => return histogram_part(name, rest, sample),
     }
@@ -350,6 +354,17 @@ grpc_server_handling_seconds_bucket{grpc_method=\"Watch\",grpc_service=\"etcdser
         assert_eq!(&*method.0, "KV/Put", "never called, and named to harm, are left out");
         assert_eq!((calls.handled, calls.failed), (100, 7));
         assert_eq!(calls.handling.as_ref().unwrap().buckets, [(0.005, 99), (f64::INFINITY, 100)]);
+    }
+
+    #[test]
+    fn scrape_of_etcd_3_8_has_the_gate_and_the_blocking_time() {
+        let file = include_bytes!("../../tests/data/scrapes/etcd-3.8.txt.gz");
+        let body = std::io::read_to_string(flate2::read::GzDecoder::new(&file[..])).unwrap();
+        let sample = parse(body.as_bytes()).unwrap();
+        assert!(sample.has_non_blocking_defrag);
+        assert_eq!((sample.blocking_millis, sample.defragmentation_millis), (Some(153), Some(435)));
+        let without_gate = body.replace(r#"Defrag",stage="BETA"} 1"#, r#"Defrag",stage="BETA"} 0"#);
+        assert!(!parse(without_gate.as_bytes()).unwrap().has_non_blocking_defrag);
     }
 
     #[test]

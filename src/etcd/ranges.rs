@@ -65,17 +65,20 @@ impl Connection {
         Ok(reply.kvs().iter().map(|kv| Bytes((kv.key().len() + kv.value().len()) as u64)).collect())
     }
 
-    /// Watches the keys with this prefix. Also returns the revision after which the watch starts.
+    /// Watches the keys with this prefix. Also returns the current revision. Without `start`, the watch starts
+    /// after it. With `start`, the member first reads all revisions from there on into its memory.
     ///
     /// The watch has no filter, because etcd counts each event that a filter drops as pending until it restarts.
     /// It has no previous values, because the member would read all values of a deleted prefix into its memory.
     pub(crate) async fn watch_writes(
         &self,
         prefix: &[u8],
+        start: Option<Revision>,
         limit: Duration,
     ) -> Result<(WriteStream, Revision), EtcdError> {
         // Without fragments, the delete of a large prefix is one message with all its keys.
         let options = WatchOptions::new().with_prefix().with_fragment();
+        let options = options.with_start_revision(start.map_or(0, |start| start.0));
         let (stream, created) = self.call(limit, || self.create_watch(prefix, &options)).await?;
         let stream = WriteStream { stream, id: created.watch_id(), from: Box::new(self.clone()) };
         Ok((stream, Revision(created.header().map_or(0, etcd_client::ResponseHeader::revision))))

@@ -1,6 +1,7 @@
 //! The processes of etcd: which ones are trusted, which member they serve, and what they use.
 
 mod cgroup;
+mod client_process;
 pub(super) mod clients;
 pub(super) mod container_engine;
 mod cpu;

@@ -35,14 +35,15 @@ pub(super) struct WatchSample {
     pub is_cut: bool,
 }
 
-/// Returns the stream too, unless the sample has reached a limit.
+/// Returns the stream too, unless the sample has reached a limit. It waits for no revision after `last`.
 pub(super) async fn read_sample(
     member: &MemberReader,
     mut stream: WriteStream,
     max_cost: u64,
+    last: Option<Revision>,
 ) -> Result<(WatchSample, Option<WriteStream>), EtcdError> {
     let mut received = ReceivedWrites::default();
-    received.receive(&mut stream, max_cost).await?;
+    received.receive(&mut stream, max_cost, last).await?;
     let mut stream = Some(stream);
     if received.expected_cost >= max_cost
         && let Some(stream) = stream.take()
@@ -80,7 +81,12 @@ struct ReceivedWrites {
 }
 
 impl ReceivedWrites {
-    async fn receive(&mut self, stream: &mut WriteStream, max_cost: u64) -> Result<(), EtcdError> {
+    async fn receive(
+        &mut self,
+        stream: &mut WriteStream,
+        max_cost: u64,
+        last: Option<Revision>,
+    ) -> Result<(), EtcdError> {
         let end = Instant::now() + Duration::from_secs(1);
         while self.expected_cost < max_cost && Instant::now() < end {
             let batch = match stream.next(end - Instant::now()).await {
@@ -90,6 +96,9 @@ impl ReceivedWrites {
             };
             self.cost += batch.sent_bytes();
             self.add(&batch, max_cost);
+            if last.is_some() && self.last_revision() >= last {
+                break;
+            }
         }
         Ok(())
     }

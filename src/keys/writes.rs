@@ -21,7 +21,7 @@ use crate::model::{MemberId, Revision};
 pub const REPORT_SPAN: Duration = Duration::from_secs(10);
 
 /// An open screen may read 2 MiB/s from a member. Polls, scrapes and counts need the rest.
-const BYTES_PER_SECOND: u64 = 1_500_000;
+pub(super) const BYTES_PER_SECOND: u64 = 1_500_000;
 /// Without a random part in the pause, every sample could miss a client that writes once a second.
 const MAX_JITTER_MS: u64 = 400;
 
@@ -76,8 +76,9 @@ impl WriteWatcher {
         tally.member = member.id;
         tally.missed = revisions_between(counted_until, start);
 
-        let (sample, stream) =
-            Box::pin(read_sample(&member, stream, self.max_bytes)).await.map_err(|e| member.read_error(e))?;
+        let (sample, stream) = Box::pin(read_sample(&member, stream, self.max_bytes, None))
+            .await
+            .map_err(|e| member.read_error(e))?;
         let end = sample.last_revision.unwrap_or(start);
         let watch = if let Some(stream) = stream {
             OpenWatch { member, stream, revision: end, follows_pause: false }
@@ -114,7 +115,7 @@ impl WriteWatcher {
     }
 
     async fn start_watch(&self, member: MemberReader) -> Result<OpenWatch, KeysError> {
-        let watch = member.connection.watch_writes(&self.prefix, member.timeout).await;
+        let watch = member.connection.watch_writes(&self.prefix, None, member.timeout).await;
         let (stream, revision) = watch.map_err(|e| member.read_error(e))?;
         Ok(OpenWatch { member, stream, revision, follows_pause: false })
     }
@@ -131,7 +132,7 @@ fn revisions_between(from: Revision, to: Revision) -> u64 {
 }
 
 /// Adds the writes of `watched` revisions so often that they also stand for the `skipped` ones.
-fn add_sample(tally: &mut WriteTally, sample: &WatchSample, watched: u64, skipped: u64) {
+pub(super) fn add_sample(tally: &mut WriteTally, sample: &WatchSample, watched: u64, skipped: u64) {
     for write in &sample.large_deletes {
         tally.add_repeated(write, 1);
     }

@@ -199,6 +199,11 @@ impl Coach {
         self.history.actions.push(FinishedAction { action, error: result.err() });
     }
 
+    /// A member has exited by itself.
+    pub fn report_exit(&mut self, line: &str, at: Timestamp) {
+        self.add_event(CoachEvent::from_action(at, printable(line).into_owned()));
+    }
+
     /// The next view checks the goal with it.
     pub fn set_diagram(&mut self, diagram: Option<Diagram>) {
         self.diagram = diagram;

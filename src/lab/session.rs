@@ -4,6 +4,7 @@
 mod host_observer;
 pub mod shell;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,7 +24,7 @@ use super::view::{ActionChoice, CoachView, WatcherView};
 use crate::etcd::ConnectionOptions;
 use crate::model::{ClusterEvidence, Endpoint};
 use crate::os::task::{TaskGroup, spawn_blocking};
-use crate::sandbox::SandboxError;
+use crate::sandbox::{SandboxError, SandboxMember};
 use host_observer::HostObserver;
 
 /// Which scenario runs, and on which etcd.
@@ -50,6 +51,7 @@ enum SessionMessage {
     StateChanged(LabState),
     FaultsInjected(Result<(), ActionError>),
     ActionFinished(LabAction, Result<String, ActionError>),
+    MemberExited(SandboxError),
 }
 
 /// The progress is known even if the coach hides it.
@@ -228,13 +230,20 @@ async fn run_controller(
     let mut injected = Ok(());
     for fault in faults {
         if injected.is_ok() {
-            injected = controller.inject_fault(*fault).await;
+            injected = Box::pin(controller.inject_fault(*fault)).await;
         }
     }
     let _ = events.send(SessionMessage::FaultsInjected(injected));
     let mut views = controller.view.subscribe();
     let mut is_diagram_chosen = faults.iter().any(|fault| matches!(fault, InjectedFault::ShowDiagram(_)));
+    // The exit of a member can be the fault of a lesson.
+    let mut known_exits = exited_pids(&controller);
     loop {
+        for member in controller.cluster.exited_members() {
+            if known_exits.insert(member.pid()) {
+                let _ = events.send(SessionMessage::MemberExited(member.exit_error()));
+            }
+        }
         // After an error, the next round tries again.
         let _ = shell::write_members(&controller);
         controller.diagrams.set_lab_state(&controller.cluster, &controller.state());
@@ -243,6 +252,9 @@ async fn run_controller(
             Some(action) = requests.recv() => {
                 is_diagram_chosen |= matches!(action, LabAction::Show(_));
                 let result = controller.run_action(action).await;
+                if matches!(result, Err(ActionError::MemberExited { .. } | ActionError::Sandbox(SandboxError::Exited { .. }))) {
+                    known_exits = exited_pids(&controller);
+                }
                 // The menu must be current when the user reads the result.
                 let _ = events.send(SessionMessage::StateChanged(controller.state()));
                 let _ = events.send(SessionMessage::ActionFinished(action, result));
@@ -255,6 +267,10 @@ async fn run_controller(
             _ = views.changed() => {}
         }
     }
+}
+
+fn exited_pids(controller: &LabController) -> BTreeSet<Option<u32>> {
+    controller.cluster.exited_members().map(SandboxMember::pid).collect()
 }
 
 async fn run_coach(
@@ -277,6 +293,7 @@ async fn run_coach(
             Some(command) = commands.recv() => match command {
                 SessionMessage::Follow(new_views) => views = Some(new_views),
                 SessionMessage::StateChanged(lab_state) => coach.set_lab_state(lab_state),
+                SessionMessage::MemberExited(exit) => coach.report_exit(&exit.to_string(), Timestamp::now()),
                 SessionMessage::ShowHint => coach.show_hint(),
                 SessionMessage::RunAction(choice) => {
                     if coach.can_start_action() && let Some(action) = coach.find_action(&choice) {

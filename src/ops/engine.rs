@@ -207,7 +207,7 @@ impl<C: ClusterApi> Engine<'_, C> {
             }
             Err(error) => StepOutcome::Failed(error.to_string().into()),
         };
-        let unavailable = took_ms.map_or(self.cluster.clock().saturating_sub(sent_at), Duration::from_millis);
+        let call_time = took_ms.map_or(self.cluster.clock().saturating_sub(sent_at), Duration::from_millis);
         let answered = OperationEvent::StepAnswered { step: self.current, end: end.clone(), took_ms };
         self.write(&answered).await;
         (self.report)(answered);
@@ -224,6 +224,10 @@ impl<C: ClusterApi> Engine<'_, C> {
             Ok(view) => Arc::clone(view),
             Err(_) => self.cluster.refresh_view(PollScope::Status).await,
         };
+        if end == StepOutcome::Done {
+            output.stall_ms = self.read_blocking_millis(before).await;
+        }
+        let unavailable = output.stall_ms.map_or(call_time, |millis| Duration::from_millis(millis.into()));
         if end == StepOutcome::Done && output.note.is_none() {
             output.note = self.describe_result(before, &after, unavailable);
         }
@@ -244,7 +248,7 @@ impl<C: ClusterApi> Engine<'_, C> {
             // The time in which a member was down says nothing about the next stall.
             && !was_restarted(before, &after, member)
         {
-            self.stalls.push((member, StallForecast::from_step(unavailable, size)));
+            self.stalls.push((member, StallForecast::from_step(call_time, size)));
         }
         let end = self.end_step(end, stats).await;
         // The next disk may be as full, and a second crash would cost the quorum. So no other step runs.
@@ -277,6 +281,18 @@ impl<C: ClusterApi> Engine<'_, C> {
             Err(WaitError::Ended(end)) => end,
         };
         Err(WaitError::Ended(stopped))
+    }
+
+    /// Returns `None` unless the step was a non-blocking defragmentation, and etcd reports its stall.
+    async fn read_blocking_millis(&mut self, before: &ClusterView) -> Option<u32> {
+        let member = self.step().action.defragmented_member()?;
+        let old = before.member(member).filter(|m| m.has_non_blocking_defrag())?.metrics.as_ref()?;
+        let view = self.cluster.refresh_view(PollScope::StatusAndMetrics).await;
+        let new = view.member(member)?.metrics.as_ref()?;
+        if !old.same_process(new) || new.defragmentations <= old.defragmentations {
+            return None;
+        }
+        new.blocking_millis?.checked_sub(old.blocking_millis?)?.try_into().ok()
     }
 
     /// A hidden voter takes part in Raft also while etcdctl defragments it. Only as the leader does it show

@@ -133,6 +133,9 @@ pub struct StepStats {
     pub after: Option<Bytes>,
     /// Duration of the call in milliseconds; none if the response was lost.
     pub took_ms: Option<u64>,
+    /// The part of `took_ms` in which a non-blocking defragmentation has stalled its member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stall_ms: Option<u32>,
     pub note: Option<Sentence>,
     /// The note before the cause of NOSPACE was added to it.
     #[serde(skip)]
@@ -158,7 +161,7 @@ pub struct StepStats {
     pub drill: Option<Box<DrillOutcome>>,
     /// What had filled the db, according to the snapshot of a recovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub nospace_cause: Option<String>,
+    pub nospace_cause: Option<Box<str>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hashes: Option<HashCheck>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -41,7 +41,7 @@ pub struct StepProgress {
     pub span: Option<[Timestamp; 2]>,
     /// The expected duration of the call. A mere guess gives `None`.
     pub estimate: Option<Duration>,
-    forecast: Option<StallForecast>,
+    pub forecast: Option<StallForecast>,
     /// Its call got no response, and its member is not defragmenting now. The span can include an outage.
     pub is_call_lost: bool,
 }
@@ -90,7 +90,7 @@ impl StepProgress {
             AnnouncedState::Missed => (ended_elsewhere(false, time), ended),
         };
         let forecast =
-            time.zip(step.source).map(|(time, source)| StallForecast { time, in_use: after, source });
+            time.zip(step.source).map(|(time, source)| StallForecast::from_time(time, after, source));
         Self {
             before,
             after,
@@ -195,10 +195,17 @@ impl StepProgress {
     /// A member does not respond while it is defragmented.
     fn stall_span(&self) -> Option<[Timestamp; 2]> {
         self.action.defragmented_member()?;
-        if self.is_call_lost { None } else { self.span }
+        let [from, to] = self.span.filter(|_| !self.is_call_lost)?;
+        if let StepState::Ended(_, StepStats { stall_ms: Some(millis), .. }) = self.state {
+            return Some([to.checked_sub(Duration::from_millis(millis.into())).ok()?, to]);
+        }
+        Some([from, to])
     }
 
     pub fn silence(&self) -> Option<Duration> {
+        if let StepState::Ended(_, StepStats { stall_ms: Some(millis), .. }) = self.state {
+            return Some(Duration::from_millis(millis.into()));
+        }
         self.stall_span().and_then(|_| self.time())
     }
 

@@ -171,8 +171,17 @@ pub fn spawn(command: Command) -> io::Result<Child> {
 
 /// The child can still be reaped.
 pub fn has_exited(child: &Child) -> bool {
+    peek_status(child).is_some()
+}
+
+/// Returns `None` unless a signal has ended the process.
+pub fn exit_signal(child: &Child) -> Option<i32> {
+    peek_status(child)?.terminating_signal()
+}
+
+fn peek_status(child: &Child) -> Option<rustix::process::WaitIdStatus> {
     let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
-    matches!(waitid(WaitId::Pid(Pid::from_child(child)), options), Ok(Some(_)))
+    waitid(WaitId::Pid(Pid::from_child(child)), options).ok()?
 }
 
 #[cfg(test)]

@@ -89,7 +89,10 @@ impl HostPoller {
                     .entry(key.clone())
                     .or_insert_with(|| (ConnectionReader::new(process), ClientMeter::default()));
                 let now = Timestamp::now();
-                let clients = reader.read(&key.0).map(|connections| meter.measure(now, m, &connections));
+                let mut clients = reader.read(&key.0).map(|connections| meter.measure(now, m, &connections));
+                if let Ok(loads) = &mut clients {
+                    reader.add_processes(loads);
+                }
                 readings.insert(key, Arc::new(clients));
             }
             readings

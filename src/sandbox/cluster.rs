@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use itertools::Itertools;
 use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::certs::{CertAuthority, CertValidity, SandboxTls};
@@ -331,6 +332,22 @@ impl Sandbox {
         self.members.get(index).is_some_and(SandboxMember::is_running)
     }
 
+    /// Returns the members whose processes have ended, although the sandbox has not stopped them.
+    pub(crate) fn exited_members(&self) -> impl Iterator<Item = &SandboxMember> {
+        self.members.iter().filter(|m| m.child.is_some() && !m.is_running())
+    }
+
+    /// Waits until one more member has exited by itself, and returns its reason.
+    pub(crate) async fn next_exit(&self) -> SandboxError {
+        let earlier = self.exited_members().map(SandboxMember::pid).collect_vec();
+        loop {
+            if let Some(member) = self.exited_members().find(|m| !earlier.contains(&m.pid())) {
+                return member.exit_error();
+            }
+            sleep(Duration::from_millis(200)).await;
+        }
+    }
+
     /// Replaces the certificate of a member. Fails if the sandbox has no CA of its own.
     pub fn issue_cert(&self, index: usize, validity: CertValidity) -> Result<(), SandboxError> {
         let authority = self.authority.as_ref().ok_or(SandboxError::NoCertificates)?;
@@ -463,6 +480,29 @@ impl SandboxMember {
             lines.iter().rposition(|l| l.contains(r#""level":"fatal""#) || l.contains(r#""level":"panic""#));
         let start = reason.unwrap_or(lines.len().saturating_sub(8));
         lines[start..].iter().take(8).join("\n")
+    }
+
+    /// Returns the error of its fatal log line, or the signal that has killed it.
+    /// etcd 3.4 does not log JSON, and its last line is the reason.
+    pub(crate) fn exit_reason(&self) -> String {
+        if let Some(signal) = self.child.as_ref().and_then(runner::exit_signal) {
+            let hint = if signal == Signal::KILL.as_raw() { ", possibly for lack of memory" } else { "" };
+            return format!("killed by signal {signal}{hint}");
+        }
+        let log_end = self.log_end();
+        let first: Value =
+            serde_json::from_str(log_end.lines().next().unwrap_or_default()).unwrap_or_default();
+        let is_fatal = first["level"] == "fatal" || first["level"] == "panic";
+        if is_fatal && let Some(reason) = first["error"].as_str().or(first["msg"].as_str()) {
+            return reason.to_owned();
+        }
+        let last = log_end.lines().last().unwrap_or_default();
+        let entry: Value = serde_json::from_str(last).unwrap_or_default();
+        entry["msg"].as_str().map_or(last.into(), |message| format!("its last log line is \"{message}\""))
+    }
+
+    pub(crate) fn exit_error(&self) -> SandboxError {
+        SandboxError::Exited { member: self.name.clone(), reason: self.exit_reason() }
     }
 
     fn reap(&mut self) {

@@ -24,6 +24,8 @@ pub enum SandboxError {
     TooManyMembers(usize),
     #[error("this lab uses no certificates")]
     NoCertificates,
+    #[error("{member} has exited: {reason}")]
+    Exited { member: String, reason: String },
     /// `log` has the last lines of the member's log.
     #[error("{}", not_ready(member, reason, log))]
     NotReady { member: String, reason: String, log: String },

@@ -1,5 +1,7 @@
 //! The dashboard in a pseudo terminal, on real clusters.
 
+mod full_db;
+mod gain;
 mod leases;
 mod lifecycle;
 mod log;

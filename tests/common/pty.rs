@@ -286,6 +286,28 @@ impl Pty {
         self.wait_until(text, |screen| screen.contains("f1 details") && shows(screen, text))
     }
 
+    /// Opens the plan of a rolling defragmentation, and also selects the members that have nothing to reclaim.
+    /// The cursor is then on the name, if the plan asks for one.
+    pub fn open_plan_for_all_members(&mut self, text: &str) -> String {
+        const SKIPPED: &str = "skipped: no gain";
+        let cursor_row = |screen: &str| screen.lines().position(|row| row.contains("│ ▸ "));
+        let mut screen = self.open_plan("D", "");
+        while screen.contains(SKIPPED) || screen.contains("│   Type ") {
+            let (row, skipped) = (cursor_row(&screen), screen.matches(SKIPPED).count());
+            if screen.lines().any(|row| row.contains("│ ▸ ") && row.contains(SKIPPED)) {
+                self.keys(" ");
+                screen = self.wait_until("the selected member", |s| {
+                    s.matches(SKIPPED).count() < skipped && s.contains("f1 details")
+                });
+            } else {
+                self.keys("\x1b[B");
+                screen =
+                    self.wait_until("the next field", |s| cursor_row(s).is_some() && cursor_row(s) != row);
+            }
+        }
+        self.wait_until(text, |screen| shows(screen, text))
+    }
+
     /// Types `keys` until `check` returns true for the screen. The long pause lets a busy program answer first.
     pub fn repeat_until(&mut self, keys: &str, what: &str, check: impl Fn(&str) -> bool) {
         let deadline = Instant::now() + wait_timeout();

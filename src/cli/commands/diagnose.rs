@@ -37,7 +37,7 @@ use crate::dashboard::state::Keymap;
 use crate::diagnose::{Diagnosis, Input, Purpose, Sources};
 use crate::etcd::{ConnectionOptions, Dialer};
 use crate::host::{may_have_containers, stored_setups};
-use crate::keys::{KeyReader, estimate_sizes};
+use crate::keys::{KeyReader, estimate_sizes, read_last_writes};
 use crate::model::{ClusterEvidence, MemberState, Sentence, sentence};
 use crate::ops::SnapshotLister;
 use crate::os;
@@ -130,7 +130,8 @@ pub async fn observe<'k>(
     notes.extend(endpoint_hint(settings, &collector.evidence));
     collector.follow_usage(HOST_TIMEOUT).await;
     collector.wait_for_lease_path().await;
-    let view = &Arc::clone(collector.diagnose(Purpose::Check).evidence());
+    let check = collector.diagnose(Purpose::Check);
+    let view = &Arc::clone(check.evidence());
     let hashes = if args.hashkv { Some(hash_check::run(settings, view, &poll, &dialer).await) } else { None };
     let compared = hashes.as_ref().and_then(|h| h.as_ref().ok());
     if let Some(check) = compared
@@ -149,7 +150,16 @@ pub async fn observe<'k>(
     {
         sizes = Box::pin(estimate_sizes(&member)).await;
     }
-    let sources = Sources { hashes: compared, size_estimate: sizes.as_ref(), ..snapshot.sources() };
+    let mut last_writes = None;
+    if reads_host && check.findings().iter().any(|finding| finding.rule().needs_keys) {
+        last_writes = Box::pin(read_last_writes(&reader)).await;
+    }
+    let sources = Sources {
+        hashes: compared,
+        size_estimate: sizes.as_ref(),
+        last_writes: last_writes.as_ref(),
+        ..snapshot.sources()
+    };
     let interruption = Box::pin(resumption::read_interruption(settings, &collector, &lister, keys)).await;
     let input =
         Input { purpose: Purpose::Report, sources, interruption: interruption.as_ref(), ..Input::default() };

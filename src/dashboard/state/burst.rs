@@ -186,8 +186,7 @@ fn is_move(state: &State, key: Key) -> bool {
 /// Returns whether the key only selects what the screen shows.
 fn is_navigation(state: &State, key: Key) -> bool {
     use ActionId::{Explain, Faster, Help, Quit, ShowEvidence, Slower, Sort, Zoom};
-    let is_reading =
-        matches!(state.overlay, Some(Overlay::Help { .. } | Overlay::Explain { .. } | Overlay::Coach { .. }));
+    let is_reading = state.overlay.as_ref().is_some_and(Overlay::is_page);
     state.keymap.action(key).and_then(action).is_some_and(|action| match action.id {
         Help | Explain | Faster | Slower | ShowEvidence | Sort | Zoom => true,
         // The key only closes the window.

@@ -32,6 +32,7 @@ use crate::diagnose::{Notice, Pane};
 use crate::lab::view::LessonPane;
 use crate::lab::view::diagram::Diagram;
 use crate::model::cluster::event::EventKind;
+use crate::model::host::clients::ClientLoad;
 use crate::model::keys::KeyGroup;
 use crate::model::{ClusterEvidence, MemberId, Revision, Sentence, Severity};
 use crate::ops::journal::operation::Operation;
@@ -174,6 +175,8 @@ pub enum DetailsPage {
     /// The selected member. `esc` returns to this screen.
     Member(Screen),
     LogRow(LogRow),
+    /// The client as it was when the page was opened.
+    Client(ClientLoad),
 }
 
 /// `z` selects these spans of the time axis in this order. Only Prometheus can fill the last one.

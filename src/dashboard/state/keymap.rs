@@ -195,7 +195,7 @@ static OTHER_ACTIONS: &[Action] = &[
     action!(Sort, "sort", ["S"], Display, "sort by the next column", "sort"),
     action!(ReadSizes, "sizes", ["u"], Display, "read the sizes of keys from a snapshot", "sizes"),
     action!(Zoom, "zoom", ["z"], Display, "time axis: from 1 min to 24 h", "zoom"),
-    action!(Explain, "explain", ["e"], Display, "explain the findings and the values", "explain"),
+    action!(Explain, "explain", ["e"], Display, "the findings with their steps; the glossary", "explain"),
     action!(Freeze, "freeze", ["p"], Display, "pause the display; polling continues", "pause"),
     action!(
         ShowEvidence,
@@ -274,7 +274,11 @@ pub enum KeymapError {
 
 /// Returns the action of the dashboard that does a next step.
 pub fn action_of(next: &NextStep) -> Option<ActionId> {
-    Some(match next.action()? {
+    next.action().map(id_of)
+}
+
+pub const fn id_of(action: &next_step::Action) -> ActionId {
+    match action {
         next_step::Action::Compact(_) => ActionId::Compact,
         next_step::Action::Defragment => ActionId::RollingDefrag,
         next_step::Action::Disarm => ActionId::Disarm,
@@ -283,6 +287,7 @@ pub fn action_of(next: &NextStep) -> Option<ActionId> {
         next_step::Action::Recover => ActionId::Recover,
         next_step::Action::Resume => ActionId::Resume,
         next_step::Action::SaveSnapshot => ActionId::Snapshot,
+        next_step::Action::ShowFindings => ActionId::Explain,
         next_step::Action::ShowHost => ActionId::Show(Screen::Host),
         next_step::Action::ShowLog => ActionId::Show(Screen::Log),
         next_step::Action::ShowSignals => ActionId::Show(Screen::Members),
@@ -290,7 +295,7 @@ pub fn action_of(next: &NextStep) -> Option<ActionId> {
         next_step::Action::ShowSizes => ActionId::Show(Screen::Keys),
         next_step::Action::StartInLab => ActionId::LabMenu,
         next_step::Action::VerifySnapshot(_) => ActionId::Verify,
-    })
+    }
 }
 
 /// The keys of each action. No key has two actions.

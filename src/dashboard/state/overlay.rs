@@ -30,7 +30,11 @@ pub enum Overlay {
     Coach {
         scroll: u16,
     },
-    /// Explanation of the screen (`e`), or the plan of the dialog below it (`f1`).
+    /// The meaning of the values on the open screen.
+    Glossary {
+        scroll: u16,
+    },
+    /// The findings with their steps (`e`), or the plan of the dialog below it (`f1`).
     Explain {
         scroll: u16,
         /// Window that opens again when the explanation closes.
@@ -39,10 +43,18 @@ pub enum Overlay {
 }
 
 impl Overlay {
+    /// Returns whether it is a text without fields.
+    pub(super) const fn is_page(&self) -> bool {
+        matches!(self, Self::Help { .. } | Self::Explain { .. } | Self::Coach { .. } | Self::Glossary { .. })
+    }
+
     /// Returns the scroll position, or `None` if this window does not scroll.
     pub(super) const fn scroll_mut(&mut self) -> Option<&mut u16> {
         match self {
-            Self::Help { scroll } | Self::Explain { scroll, .. } | Self::Coach { scroll } => Some(scroll),
+            Self::Help { scroll }
+            | Self::Explain { scroll, .. }
+            | Self::Coach { scroll }
+            | Self::Glossary { scroll } => Some(scroll),
             Self::Prune(prune) => Some(&mut prune.scroll),
             Self::Plan(_)
             | Self::Palette { .. }

@@ -1,4 +1,5 @@
 //! The queries of the Keys and Load screens. Counts and the watch run only while their screen is open.
+//! A finding about a full or growing db starts its own reads, on any screen.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -6,12 +7,13 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{interval, sleep};
+use tokio::time::{Instant, interval, sleep};
 
-use crate::dashboard::state::observation::keys::{KeyQuery, KeysEvent};
+use crate::dashboard::state::observation::keys::{KeyGrowth, KeyQuery, KeysEvent};
 use crate::dashboard::state::{Screen, State};
 use crate::keys::{
-    KeyReader, KeysError, REPORT_SPAN, TempDirectories, WriteTally, WriteWatcher, count_keys, read_sizes,
+    KeyReader, KeysError, REPORT_SPAN, TempDirectories, WriteTally, WriteWatcher, count_keys, estimate_sizes,
+    read_last_writes, read_sizes,
 };
 use crate::kubernetes::KeyDetails;
 use crate::model::keys::{KeyCounts, KeyGroup, KeyReport};
@@ -24,6 +26,8 @@ const MIN_COUNT_INTERVAL: Duration = Duration::from_secs(10);
 const COUNT_PAUSE_FACTOR: u32 = 200;
 /// The member may have too many keys to count them in time.
 const FAILED_COUNT_INTERVAL: Duration = Duration::from_secs(300);
+/// An estimate can read 64 MiB, and a screen may read 2 MiB/s.
+const MIN_GROWTH_INTERVAL: Duration = Duration::from_secs(40);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -37,6 +41,8 @@ pub(crate) struct KeyTasks {
     location: Option<(KeyGroup, TaskGroup)>,
     watch: Option<TaskGroup>,
     sizes: TaskGroup,
+    /// Whether NOSPACE was raised at its start, and the task.
+    growth: Option<(bool, TaskGroup)>,
     /// Older counts are not used again.
     refreshed_at: Timestamp,
     sender: EventSender,
@@ -52,6 +58,7 @@ impl KeyTasks {
             location: None,
             watch: None,
             sizes: TaskGroup::default(),
+            growth: None,
             refreshed_at: Timestamp::MIN,
             sender,
             events,
@@ -60,6 +67,7 @@ impl KeyTasks {
 
     /// Starts and stops tasks, so that they match the screen.
     pub(crate) fn follow(&mut self, state: &State) {
+        self.follow_growth(state);
         let is_wanted = matches!(state.screen, Screen::Keys | Screen::Load)
             && state.newest().evidence().has_ever_responded();
         if !is_wanted {
@@ -82,8 +90,22 @@ impl KeyTasks {
         }
     }
 
+    fn follow_growth(&mut self, state: &State) {
+        let newest = state.newest();
+        let is_full = newest.evidence().has_no_space();
+        let is_wanted = newest.findings().iter().any(|f| f.rule().needs_keys && f.life.is_lasting());
+        if !is_wanted || state.running_now().is_some() {
+            self.growth = None;
+        } else if self.growth.as_ref().is_none_or(|(was_full, _)| *was_full != is_full)
+            && let Some(reader) = self.reader.clone()
+        {
+            self.growth = Some((is_full, TaskGroup::of(poll_growth(reader, self.sender.clone()))));
+        }
+    }
+
     /// The next call of [`Self::follow`] counts again.
     pub(crate) fn refresh(&mut self) {
+        self.growth = None;
         self.location = None;
         self.refreshed_at = Timestamp::now();
     }
@@ -140,6 +162,34 @@ async fn poll_location(reader: KeyReader, location: KeyGroup, delay: Duration, e
             Err(error) => (Err(error.clone()), RETRY_INTERVAL),
         };
         send(&events, KeyQuery::Keys, result).await;
+        sleep(pause).await;
+    }
+}
+
+async fn poll_growth(reader: KeyReader, events: EventSender) {
+    let mut read_revision = None;
+    loop {
+        let view = reader.poll.view();
+        if view.revision == read_revision {
+            sleep(RETRY_INTERVAL).await;
+            continue;
+        }
+        let last_writes = Box::pin(read_last_writes(&reader)).await.map(Arc::new);
+        let mut growth = KeyGrowth { estimate: None, last_writes };
+        let mut pause = MIN_GROWTH_INTERVAL;
+        if view.has_no_space()
+            && let Ok(member) = reader.connect().await
+        {
+            let started_at = Instant::now();
+            growth.estimate = Box::pin(estimate_sizes(&member)).await.map(Arc::new);
+            pause = pause.max(started_at.elapsed() * COUNT_PAUSE_FACTOR);
+        }
+        // Under NOSPACE the revision stands still, and a read that has failed must be repeated.
+        if growth.estimate.is_some() {
+            read_revision = view.revision;
+        }
+        // Without a receiver, the task is being cancelled.
+        let _ = events.send(KeysEvent::Growth(growth)).await;
         sleep(pause).await;
     }
 }

@@ -2,11 +2,13 @@
 
 mod coach;
 mod explain;
+mod glossary;
 mod help;
 mod member_menu;
 mod palette;
 mod plan;
 mod plan_details;
+mod plan_members;
 mod prune;
 mod quit;
 mod window;
@@ -27,6 +29,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface, overlay: &Overlay)
         Overlay::MemberMenu(menu) => member_menu::draw(state, area, surface, menu),
         Overlay::LabMenu(menu) => coach::draw_menu(area, surface, menu),
         Overlay::Coach { scroll } => coach::draw(state, area, surface, *scroll),
+        Overlay::Glossary { scroll } => glossary::draw(state, area, surface, *scroll),
         Overlay::Explain { scroll, under } => explain::draw(state, area, surface, *scroll, under.as_deref()),
     }
 }

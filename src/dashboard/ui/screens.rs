@@ -20,7 +20,7 @@ use crate::glossary::Topic;
 pub struct ScreenInfo {
     pub title: &'static str,
     draw: fn(&State, Rect, &mut Surface),
-    /// `e` explains the values of this topic.
+    /// The glossary explains the values of this topic.
     pub topic: Topic,
     /// The footer offers these actions, the most useful first.
     pub keys: &'static [ActionId],
@@ -46,7 +46,7 @@ screens! {
     Fleet: fleet, Fleet, [Open, Sort, Copy];
     Overview: overview, Cluster, [Compact, Defragment, RollingDefrag, Snapshot];
     Members: members, Member, [Open, NextMember, Switch, MemberMenu, MoveLeader];
-    Load: load, Load, [Switch, Sort, Filter, NextMember];
+    Load: load, Load, [Open, Switch, Sort, Filter, NextMember];
     Log: log, Log, [Open, Switch, Filter, Resume, Copy];
     Keys: keys, Keys, [Open, ReadSizes, Sort, Filter, Delete];
     Snapshots: snapshots, Snapshots, [Open, Snapshot, Verify, Prune];

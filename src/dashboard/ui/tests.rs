@@ -20,6 +20,7 @@ use crate::model::{
 use crate::recording::RecordingEntry;
 use crate::testing::{AWS_NAMES, aws_cluster, healthy, with_names, with_state};
 
+mod charts;
 mod coach;
 mod diagrams;
 mod evidence;
@@ -34,6 +35,7 @@ mod lists;
 mod live_changes;
 mod operation;
 mod overview;
+mod plan_members;
 mod plan_warnings;
 mod replay;
 mod sizes;

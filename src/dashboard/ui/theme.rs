@@ -17,9 +17,17 @@ const ROLES: [Style; 11] = {
 struct Palette {
     /// One for each of [`ROLES`]. A role with [`NONE`] gets an attribute instead.
     roles: [u8; 11],
-    /// The background of the selected row, and its plain text.
-    selected: Option<[u8; 2]>,
+    /// Without it, the selected row is bold and underlined.
+    selected: Option<SelectedRow>,
     badge_text: u8,
+}
+
+#[derive(Clone, Copy)]
+struct SelectedRow {
+    background: u8,
+    /// The terminal's own text colour may not suit our background.
+    text: u8,
+    roles: [u8; 11],
 }
 
 const NONE: u8 = 0;
@@ -28,29 +36,39 @@ const WHITE: u8 = 231;
 
 const MONO: Palette = Palette { roles: [NONE; 11], selected: None, badge_text: NONE };
 /// The user's own theme makes these readable on its background.
-const ANY_16: Palette = Palette { roles: [NONE, NONE, NONE, 2, 3, 1, 12, 13, 6, 4, 5], ..MONO };
+/// Dark blue is unreadable on black, and light cyan on white. So the fifth member has the colour of the text.
+const ANY_16: Palette = Palette { roles: [NONE, NONE, NONE, 2, 3, 1, 12, 13, 6, 5, NONE], ..MONO };
 const DARK_16: Palette = Palette { roles: [NONE, NONE, NONE, 10, 11, 9, 12, 13, 14, 6, 5], ..MONO };
 const LIGHT_16: Palette = Palette { roles: [NONE, NONE, NONE, 2, NONE, 1, 4, 5, 6, 12, 13], ..MONO };
 
-const DARK: Palette = Palette {
-    roles: [241, 248, 250, 114, 221, 210, 75, 177, 80, 147, 159],
-    selected: Some([236, 254]),
-    badge_text: BLACK,
-};
-const LIGHT: Palette = Palette {
-    roles: [248, 240, 241, 22, 94, 124, 26, 127, 23, 55, 24],
-    selected: Some([254, BLACK]),
-    badge_text: WHITE,
+// Each palette gives a member the same hue: blue, pink, teal, violet and steel blue.
+const DARK: Palette = on_dark([241, 248, 250, 114, 221, 210, 75, 213, 43, 141, 153]);
+const LIGHT: Palette = on_light([248, 240, 241, 22, 94, 124, 26, 125, 23, 92, 60]);
+/// The colours of members are as bright as needed on black, and as dark as needed on white.
+/// The selected row has a background of its own, and so the colours for that background.
+const ANY: Palette = Palette {
+    roles: [NONE, NONE, NONE, 2, 3, 1, 27, 163, 30, 99, 67],
+    selected: Some(SelectedRow { background: 237, text: WHITE, roles: DARK.roles }),
+    badge_text: NONE,
 };
 
 /// These are near the palette of Okabe and Ito, which suits all common kinds of colour blindness.
-const COLORBLIND_DARK: Palette =
-    Palette { roles: [241, 248, 250, 42, 227, 208, 75, 182, 159, 147, 44], ..DARK };
-const COLORBLIND_LIGHT: Palette =
-    Palette { roles: [248, 240, 241, 23, 94, 124, 26, 90, 24, 55, 18], ..LIGHT };
+const COLORBLIND_DARK: Palette = on_dark([241, 248, 250, 42, 227, 208, 75, 182, 159, 147, 44]);
+const COLORBLIND_LIGHT: Palette = on_light([248, 240, 241, 23, 94, 124, 26, 90, 24, 55, 18]);
 /// No colour has a contrast above 4.6 on both black and white.
-const COLORBLIND_ANY: Palette =
-    Palette { roles: [243, 243, 243, 29, 130, 161, 27, 133, 31, 62, 129], selected: None, badge_text: WHITE };
+const COLORBLIND_ANY: Palette = Palette {
+    roles: [243, 243, 243, 29, 130, 161, 27, 133, 31, 62, 129],
+    selected: Some(SelectedRow { background: 237, text: WHITE, roles: COLORBLIND_DARK.roles }),
+    badge_text: WHITE,
+};
+
+const fn on_dark(roles: [u8; 11]) -> Palette {
+    Palette { roles, selected: Some(SelectedRow { background: 236, text: 254, roles }), badge_text: BLACK }
+}
+
+const fn on_light(roles: [u8; 11]) -> Palette {
+    Palette { roles, selected: Some(SelectedRow { background: 254, text: BLACK, roles }), badge_text: WHITE }
+}
 
 impl Palette {
     fn of(style: DisplayStyle) -> &'static Self {
@@ -68,14 +86,20 @@ impl Palette {
             (ColorDepth::Ansi256, ThemeName::Colorblind, Background::Unknown) => &COLORBLIND_ANY,
             (_, _, Background::Dark) => &DARK,
             (_, _, Background::Light) => &LIGHT,
-            (_, _, Background::Unknown) => &ANY_16,
+            (ColorDepth::Ansi16, _, Background::Unknown) => &ANY_16,
+            (_, _, Background::Unknown) => &ANY,
         }
     }
 
     fn paint(&self, cell: &mut Cell) {
         let is_selected = Some(std::mem::take(&mut cell.bg)) == SELECTED.bg;
+        let is_badge = cell.modifier.contains(Modifier::REVERSED);
+        let roles = match &self.selected {
+            Some(row) if is_selected && !is_badge => &row.roles,
+            _ => &self.roles,
+        };
         if let Some(role) = ROLES.iter().position(|role| role.fg == Some(cell.fg)) {
-            cell.fg = color(self.roles[role]);
+            cell.fg = color(roles[role]);
             cell.modifier |= match ROLES[role] {
                 _ if cell.fg != Color::Reset => Modifier::empty(),
                 FRAME | MUTED => Modifier::DIM,
@@ -90,14 +114,13 @@ impl Palette {
                 cell.bg = color(self.badge_text);
             }
             _ if !is_selected => {}
-            Some([background, text]) => {
+            Some(SelectedRow { background, text, .. }) => {
                 cell.bg = color(background);
-                // The terminal's own text colour may not suit our background.
                 if cell.fg == Color::Reset {
                     cell.fg = color(text);
                 }
             }
-            None => cell.modifier |= Modifier::BOLD,
+            None => cell.modifier |= Modifier::BOLD | Modifier::UNDERLINED,
         }
     }
 }

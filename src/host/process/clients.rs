@@ -7,15 +7,17 @@ use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use itertools::Itertools;
 
-use super::procfs::{HostProcess, number_after};
+use super::client_process;
+use super::procfs::HostProcess;
 use crate::host::files::is_same_file;
 use crate::host::sockets::tcp_sockets;
 use crate::model::Endpoint;
 use crate::model::host::HostValue;
-use crate::model::host::clients::ClientName;
+use crate::model::host::clients::{ClientLoad, ClientName, ClientProcess};
 use crate::os::traffic::{PortEnd, SocketTraffic, read_traffic};
 
 /// Reads the connections of one etcd repeatedly.
@@ -25,11 +27,12 @@ pub struct ConnectionReader {
     listeners: Vec<SocketAddr>,
     /// The client of each open connection, by its cookie.
     clients: HashMap<[u8; 8], ClientName>,
+    processes: HashMap<ClientName, Arc<ClientProcess>>,
 }
 
 impl ConnectionReader {
     pub fn new(process: HostProcess) -> Self {
-        Self { process, listeners: Vec::new(), clients: HashMap::new() }
+        Self { process, listeners: Vec::new(), clients: HashMap::new(), processes: HashMap::new() }
     }
 
     /// Returns etcd's end of each connection. `endpoint` gives the port if the settings of etcd do not.
@@ -60,6 +63,20 @@ impl ConnectionReader {
             }
         }
         Ok(connections)
+    }
+
+    /// Gives each client of this host the details of its process, which are read once.
+    pub fn add_processes(&mut self, loads: &mut [ClientLoad]) {
+        let mut known = std::mem::take(&mut self.processes);
+        for load in loads {
+            let ClientName::Process { pid: Some(pid), .. } = load.name else { continue };
+            load.details.process = known.remove(&load.name).or_else(|| {
+                let process =
+                    HostProcess::from_directory(self.process.directory.with_file_name(pid.to_string()))?;
+                Some(Arc::new(client_process::read(&process)))
+            });
+            self.processes.extend(load.details.process.clone().map(|process| (load.name.clone(), process)));
+        }
     }
 
     /// The JSON gateway of etcd repeats the calls of its clients. In k3s, the process is the API server too.
@@ -133,14 +150,10 @@ fn client_name(process: &HostProcess) -> ClientName {
     if process.pid == std::process::id() {
         return ClientName::Etcdtop;
     }
-    let parent = match number_after::<u32>(&process.read("status"), "PPid:") {
-        Some(pid @ 2..) => HostProcess::from_directory(process.directory.with_file_name(pid.to_string())),
-        _ => None,
-    };
     ClientName::Process {
         name: process.name.as_str().into(),
         pid: Some(process.pid),
-        parent: parent.map(|parent| parent.name.into()),
+        parent: process.parent().map(|parent| parent.name.into()),
     }
 }
 

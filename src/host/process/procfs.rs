@@ -154,6 +154,12 @@ impl HostProcess {
         read_process_file(&self.directory, file)
     }
 
+    /// Returns `None` for a child of the first process.
+    pub(super) fn parent(&self) -> Option<Self> {
+        let pid = number_after::<u32>(&self.read("status"), "PPid:").filter(|pid| *pid > 1)?;
+        Self::from_directory(self.directory.with_file_name(pid.to_string()))
+    }
+
     pub(crate) fn command_line(&self) -> Vec<String> {
         self.read("cmdline").split_terminator('\0').map(str::to_owned).collect()
     }

@@ -18,7 +18,7 @@
 //! 800 MiB of buffers. The consumer `program postgres` uses 810 MiB.
 
 mod cgroups;
-mod groups;
+pub(super) mod groups;
 mod processes;
 
 use std::collections::{BTreeMap, HashSet, VecDeque};

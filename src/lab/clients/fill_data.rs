@@ -29,6 +29,18 @@ pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 /// A few more revisions than a compaction keeps by default.
 const SMALL_PUTS: usize = 1_100;
 
+/// Runs `writes`, and fails as soon as a member exits. They would retry for minutes.
+pub(crate) async fn until_exit(
+    cluster: &Sandbox,
+    writes: impl Future<Output = ActionResult>,
+) -> ActionResult {
+    tokio::select! {
+        biased;
+        exit = cluster.next_exit() => Err(exit.into()),
+        result = Box::pin(writes) => result,
+    }
+}
+
 /// Fills the quota with old revisions. It writes large values, then enough small ones that a default
 /// compaction removes the large ones, then large ones again.
 pub(crate) async fn fill_with_history(connection: &Connection, unused_quota: Bytes) -> ActionResult {
@@ -113,8 +125,13 @@ pub const MAINTENANCE_QUOTA: Bytes = Bytes(160 << 20);
 /// bytes and their total.
 ///
 /// # Errors
-/// Fails if the data does not fit into the quota, or if the cluster does not accept writes for two minutes.
+/// Fails if the data does not fit into the quota, if a member exits, or if the cluster does not accept writes for
+/// two minutes.
 pub async fn fill_for_maintenance(cluster: &Sandbox, report: impl Fn(Bytes, Bytes)) -> ActionResult {
+    until_exit(cluster, write_for_maintenance(cluster, report)).await
+}
+
+async fn write_for_maintenance(cluster: &Sandbox, report: impl Fn(Bytes, Bytes)) -> ActionResult {
     const LARGE_PUTS: usize = 328;
     const COMPACTED_PUTS: usize = 240;
     let connection = &cluster.dialer().connect(&cluster.members()[0].client).await?;

@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep};
 use super::parts::LabController;
 use crate::etcd::lab_client::LIMIT;
 use crate::lab::actions::MemberSlot;
-use crate::lab::clients::fill_data::{self, WAIT_TIMEOUT, retry};
+use crate::lab::clients::fill_data::{self, WAIT_TIMEOUT, retry, until_exit};
 use crate::lab::clients::load::{Load, LoadKind, permit};
 use crate::lab::clients::reader::{self, ALL_PODS, ONE_POD};
 use crate::lab::error::ActionError::Impossible;
@@ -20,7 +20,7 @@ impl LabController {
     }
 
     pub(super) async fn start_readers(&mut self, heavy: MemberSlot) -> ActionResult {
-        fill_data::fill_with_pods(&self.connect().await?).await?;
+        until_exit(&self.cluster, fill_data::fill_with_pods(&self.connect().await?)).await?;
         for slot in [MemberSlot::A, MemberSlot::B, MemberSlot::C] {
             let name = self.slots.reader(slot);
             let prefix = if slot == heavy { ALL_PODS } else { ONE_POD };

@@ -7,7 +7,7 @@ use super::clients::wait_until;
 use super::parts::LabController;
 use crate::host::data::directory::DataDir;
 use crate::lab::actions::{InjectedFault, MemberSlot};
-use crate::lab::clients::fill_data;
+use crate::lab::clients::fill_data::{self, until_exit};
 use crate::lab::clients::load::{Load, LoadKind};
 use crate::lab::error::ActionError::Impossible;
 use crate::lab::error::ActionResult;
@@ -32,12 +32,18 @@ impl LabController {
                 self.cluster.issue_cert(self.slots.index(slot), CertValidity::Expired)?;
                 self.cluster.restart(self.slots.index(slot))?;
             }
-            InjectedFault::FillWithKeys => fill_data::fill_with_keys(&self.connect().await?).await?,
+            InjectedFault::FillWithKeys => {
+                until_exit(&self.cluster, fill_data::fill_with_keys(&self.connect().await?)).await?;
+            }
             InjectedFault::Write { size, per_second } => {
                 self.load = Load::start(&self.cluster, LoadKind::Steady { size, per_second });
             }
             InjectedFault::HotLoop(hot) => {
-                fill_data::fill_as_operator(&self.connect().await?, self.slots.operator(hot)).await?;
+                until_exit(
+                    &self.cluster,
+                    fill_data::fill_as_operator(&self.connect().await?, self.slots.operator(hot)),
+                )
+                .await?;
                 for slot in [MemberSlot::A, MemberSlot::B, MemberSlot::C] {
                     let name = self.slots.operator(slot);
                     let load = Load::start(&self.cluster, LoadKind::Operator { name, is_hot: slot == hot });
@@ -45,20 +51,24 @@ impl LabController {
                 }
             }
             InjectedFault::ReadLoop(heavy) => self.start_readers(heavy).await?,
-            InjectedFault::Seed => fill_data::seed(&self.connect().await?, 100).await?,
+            InjectedFault::Seed => {
+                until_exit(&self.cluster, fill_data::seed(&self.connect().await?, 100)).await?;
+            }
             InjectedFault::AddMistypedLearner => self.add_mistyped_learner().await?,
             InjectedFault::ConsumerSleeps => {
                 let consumer = self.consumer.as_ref().ok_or(Impossible("no client watches"))?;
-                fill_data::seed(&self.connect().await?, 50).await?;
+                until_exit(&self.cluster, fill_data::seed(&self.connect().await?, 50)).await?;
                 // The client must have read this far, so that it misses enough events later, and not more.
                 wait_until("the consumer has received all events so far", || {
                     consumer.view.borrow().next_revision > 50
                 })
                 .await?;
                 consumer.awake.send_replace(false);
-                fill_data::seed(&self.connect().await?, 300).await?;
+                until_exit(&self.cluster, fill_data::seed(&self.connect().await?, 300)).await?;
             }
-            InjectedFault::FillWithReports => fill_data::fill_with_reports(&self.connect().await?).await?,
+            InjectedFault::FillWithReports => {
+                until_exit(&self.cluster, fill_data::fill_with_reports(&self.connect().await?)).await?;
+            }
             InjectedFault::DamageWal(slot) => {
                 let index = self.slots.index(slot);
                 let name = self.slots.name(slot);

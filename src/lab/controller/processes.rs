@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::parts::LabController;
@@ -100,22 +99,11 @@ impl LabController {
         let deadline = Instant::now() + Duration::from_millis(500);
         while Instant::now() < deadline {
             if !self.cluster.is_running(index) {
-                let reason = exit_reason(&self.cluster.log_end(index));
+                let reason = self.cluster.members()[index].exit_reason();
                 return Err(ActionError::MemberExited { name, action: result.to_owned(), reason });
             }
             sleep(Duration::from_millis(20)).await;
         }
         Ok(format!("{name} {result}"))
     }
-}
-
-/// Returns the error of the fatal line at the start of `log_end`.
-/// etcd 3.4 does not log JSON, and its last line is the reason.
-fn exit_reason(log_end: &str) -> String {
-    let first: Value = serde_json::from_str(log_end.lines().next().unwrap_or_default()).unwrap_or_default();
-    let is_fatal = first["level"] == "fatal" || first["level"] == "panic";
-    if is_fatal && let Some(reason) = first["error"].as_str().or(first["msg"].as_str()) {
-        return reason.to_owned();
-    }
-    log_end.lines().last().unwrap_or_default().to_owned()
 }

@@ -4,7 +4,7 @@ use tokio::time::Instant;
 
 use super::parts::LabController;
 use crate::lab::actions::MemberSlot;
-use crate::lab::clients::fill_data::{self, MAINTENANCE_QUOTA, WAIT_TIMEOUT, retry};
+use crate::lab::clients::fill_data::{self, MAINTENANCE_QUOTA, WAIT_TIMEOUT, retry, until_exit};
 use crate::lab::clients::load::permit;
 use crate::lab::error::ActionError::Impossible;
 use crate::lab::error::{ActionError, ActionResult};
@@ -26,7 +26,9 @@ impl LabController {
             self.set_quota(Bytes(status.db_size.unwrap_or_default().0 + LOWERED_QUOTA_MARGIN.0)).await?;
         }
         let unused_quota = self.quota.saturating_sub(status.db_size_in_use.unwrap_or_default());
-        match fill_data::fill_with_history(&self.connect().await?, unused_quota).await {
+        match until_exit(&self.cluster, fill_data::fill_with_history(&self.connect().await?, unused_quota))
+            .await
+        {
             // A small quota is full before the last large values.
             Err(ActionError::Etcd(error)) if error.is_no_space() => {}
             filled => filled?,

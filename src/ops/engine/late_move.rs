@@ -5,12 +5,12 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::etcd::{Connection, EtcdError, LeaseId, Permit};
 use crate::model::cluster::defragmentation::LONG_STALL;
 use crate::model::units::latency;
-use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberState, Sentence, sentence};
+use crate::model::{ClusterEvidence, ClusterView, MemberId, MemberState, MemberView, Sentence, sentence};
 use crate::ops::operations::defrag::leader::{
     LateMoveObstacle, can_expire, choose_late_target, has_release_for_late_move, late_move_delay,
 };
@@ -86,8 +86,7 @@ impl LateMove {
 
     /// Waits until the move is due and safe. Returns its target, and the time of that wait.
     pub(super) async fn wait(&mut self, plan: &Plan, avoided: &[MemberId]) -> (MemberId, Duration) {
-        let started_at = Instant::now();
-        sleep(late_move_delay(self.shortest_lease)).await;
+        let started_at = self.wait_for_stall(late_move_delay(self.shortest_lease)).await;
         loop {
             if let Some(to) = self.find_target(plan, avoided).await {
                 return (to, started_at.elapsed());
@@ -95,6 +94,19 @@ impl LateMove {
             self.has_lacked_target = true;
             sleep(CHECK_INTERVAL).await;
         }
+    }
+
+    /// Waits until the leader has stalled for `delay`, and returns the start of that stall.
+    async fn wait_for_stall(&self, delay: Duration) -> Instant {
+        let is_non_blocking =
+            self.poll.view().member(self.from).is_some_and(MemberView::has_non_blocking_defrag);
+        let mut started_at = Instant::now();
+        while is_non_blocking && self.connection.status(delay).await.is_ok() {
+            sleep(CHECK_INTERVAL).await;
+            started_at = Instant::now();
+        }
+        sleep_until(started_at + delay).await;
+        started_at
     }
 
     /// A move to a member that has failed would block all writes for an election timeout.

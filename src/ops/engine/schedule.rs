@@ -11,12 +11,13 @@ use crate::model::units::{age, short_duration};
 use crate::model::{Bytes, ClusterEvidence, ClusterView, MemberId, MemberView, Sentence, sentence};
 use crate::ops::lock::announcement::AnnouncedState;
 use crate::ops::operations::defrag::checks::{check_before, snapshot_of};
+use crate::ops::operations::defrag::gain;
 use crate::ops::operations::defrag::leader::{MAX_EARLY_MOVES, can_move_leader, should_move_first};
 use crate::ops::operations::move_leader::move_to_active_voter;
 use crate::ops::outcome::OperationOutcome;
 use crate::ops::plan::conditions::{Condition, Refusal};
 use crate::ops::plan::step_input::StepInput;
-use crate::ops::plan::{DefragOptions, OnStepFailure, Plan, PlanRequest, Step, StepAction};
+use crate::ops::plan::{OnStepFailure, Plan, PlanRequest, Step, StepAction};
 use crate::ops::table::StepKind;
 
 pub(super) enum LeaderChoice {
@@ -226,15 +227,22 @@ impl<C: ClusterApi> Engine<'_, C> {
         {
             return Some(sentence!("another client has defragmented it: {before} to {now}"));
         }
-        let PlanRequest::Defragment(DefragOptions { rule: Some(rule), quota, .. }) = &self.plan.request
-        else {
-            return None;
-        };
+        let PlanRequest::Defragment(options) = &self.plan.request else { return None };
+        // Without a compaction, the plan has judged the gain, and the user has confirmed its members.
+        // Without metrics, the member may still be compacting.
+        let is_compacted = self.after_compaction.is_some() && !self.is_in_use_stale && m.metrics.is_some();
+        if is_compacted
+            && options.needs_gain_of(id)
+            && let Some(reason) = gain::reason_to_skip(view, m)
+        {
+            return Some(reason.into());
+        }
+        let rule = options.rule.as_ref()?;
         if self.is_in_use_stale {
             // The compaction may have freed everything.
-            rule.reason_to_skip(m, Bytes(0), *quota)?;
+            rule.reason_to_skip(m, Bytes(0), options.quota)?;
         }
-        rule.reason_to_skip(m, m.in_use()?, *quota).map(Sentence::from)
+        rule.reason_to_skip(m, m.in_use()?, options.quota).map(Sentence::from)
     }
 
     /// Returns the remaining steps, with the first follower in front that can be defragmented now.

@@ -2,9 +2,10 @@
 
 pub(in crate::ops) mod checks;
 pub(in crate::ops) mod crash;
+pub(crate) mod gain;
 pub(crate) mod leader;
 mod liveness;
-pub(in crate::ops) mod plan;
+pub(crate) mod plan;
 pub mod rule;
 
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,12 @@ pub struct DefragOptions {
     pub members: Vec<MemberId>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub excluded: Vec<MemberId>,
+    /// Skip members that would reclaim almost nothing. See [`gain`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub needs_gain: bool,
+    /// These members are defragmented also without a gain.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub forced: Vec<MemberId>,
     /// Whether the leader is moved before its defragmentation. For `None`, see [`leader`].
     pub move_leader: Option<bool>,
     /// Defragment only members for which this is true when it is their turn.
@@ -33,4 +40,21 @@ pub struct DefragOptions {
     /// Disarm NOSPACE afterwards, if it is raised.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub disarm: bool,
+}
+
+impl DefragOptions {
+    /// Adds a member to the plan or removes it. After a compaction, it still needs a gain.
+    pub(crate) fn select(&mut self, member: MemberId, is_selected: bool) {
+        self.excluded.retain(|id| *id != member);
+        self.forced.retain(|id| *id != member);
+        if !is_selected {
+            self.excluded.push(member);
+        } else if self.compact.is_none() {
+            self.forced.push(member);
+        }
+    }
+
+    pub(in crate::ops) fn needs_gain_of(&self, member: MemberId) -> bool {
+        self.needs_gain && !self.forced.contains(&member)
+    }
 }

@@ -12,7 +12,7 @@
 use crate::advice::change::Change;
 use crate::advice::cluster::advise_on_hidden;
 use crate::advice::guide::make_room;
-use crate::advice::next_step::NextStep;
+use crate::advice::next_step::{Action, NextStep};
 use crate::etcd::EtcdError;
 use crate::etcd::mutate::CALL_TIMEOUT;
 use crate::model::cluster::MOSTLY_IN_USE;
@@ -269,7 +269,7 @@ pub fn check_before(
     } else {
         reason.push(": all of it is in use");
         let first = recovery_command(evidence)
-            .map(|command| Change::new("remove the old revisions").by_shell(command).measured());
+            .map(|_| Change::new("remove the old revisions").by_action(Action::Recover).measured());
         advise_on_full_quota(evidence, first)
     };
     failed(reason, next.with_flags(&evidence.connection))
@@ -277,10 +277,8 @@ pub fn check_before(
 
 /// A defragmentation keeps old revisions. If they fill much of the quota, the alarm returns early.
 fn advise_on_free_pages(evidence: &ClusterEvidence, share_in_use: f64) -> NextStep {
-    if share_in_use >= MOSTLY_IN_USE
-        && let Some(command) = recovery_command(evidence)
-    {
-        return Change::new("compact, defragment and disarm").by_shell(command).measured();
+    if share_in_use >= MOSTLY_IN_USE && recovery_command(evidence).is_some() {
+        return Change::new("compact, defragment and disarm").by_action(Action::Recover).measured();
     }
     Change::new("defragment all members first")
         .by_shell(evidence.connection.etcdtop("defrag --auto-disarm"))

@@ -80,11 +80,7 @@ impl PlanBuilder<'_> {
         self.defragment_steps(&targets);
         self.disarm_after_defragmentation();
         self.test_write_step();
-        let reason = if self.compacts() {
-            COMPACTION_IS_FINAL
-        } else {
-            "each member blocks its clients while it is defragmented"
-        };
+        let reason = if self.compacts() { COMPACTION_IS_FINAL } else { self.plan.describe_blocking() };
         self.plan.confirm_reason = Some(reason.into());
         let below = self.plan.options.disarm_below.unwrap_or_default().share();
         let first = if self.compacts() { "Removes old revisions, defragments" } else { "Defragments" };
@@ -104,7 +100,15 @@ impl PlanBuilder<'_> {
         self.small_quota_check();
         self.learner_check(below);
         self.in_use_check(below, keep);
+        self.cause_check();
         Ok(())
+    }
+
+    fn cause_check(&mut self) {
+        let lasting = self.input.findings.iter().filter(|finding| finding.life.is_lasting());
+        for warning in lasting.flat_map(|finding| &finding.recovery_warnings) {
+            self.warn(warning.clone());
+        }
     }
 
     fn test_write_step(&mut self) {

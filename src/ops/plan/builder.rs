@@ -32,6 +32,8 @@ pub struct PlanInput {
     /// See [`Plan::endpoints`].
     pub endpoints: String,
     pub defragmentations: DefragmentationHistory,
+    /// Whether the dashboard has seen no write lately. A command leaves it `false`.
+    pub is_idle: bool,
     /// The lab adds this time to each defragmentation.
     pub defrag_delay: Option<Duration>,
     /// The last snapshot of this cluster that is known on this host.

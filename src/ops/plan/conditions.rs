@@ -13,7 +13,7 @@
 use std::fmt;
 
 use crate::advice::change::{Change, harmless};
-use crate::advice::next_step::{Means, NextStep, Reader, StepRow};
+use crate::advice::next_step::{Action, Means, NextStep, Reader, StepRow};
 use crate::model::units::thousands;
 use crate::model::{
     AlarmKind, ClusterEvidence, ClusterId, ClusterView, Conflict, ConnectionFlags, MemberId, MemberState,
@@ -100,12 +100,12 @@ pub(in crate::ops) fn wait() -> NextStep {
 }
 
 pub(in crate::ops) fn wait_or_diagnose(evidence: &ClusterEvidence) -> NextStep {
-    harmless!("wait, or find the cause").by_shell(evidence.connection.etcdtop("diagnose"))
+    harmless!("wait, or find the cause").by_action(Action::ShowFindings).with_flags(&evidence.connection)
 }
 
 /// Returns the next step for a problem of the whole cluster.
 pub(crate) fn diagnose(evidence: &ClusterEvidence) -> NextStep {
-    harmless!("find the cause").by_shell(evidence.connection.etcdtop("diagnose"))
+    harmless!("find the cause").by_action(Action::ShowFindings).with_flags(&evidence.connection)
 }
 
 pub(in crate::ops) fn removed(evidence: &ClusterEvidence, id: MemberId) -> Refusal {
@@ -147,7 +147,7 @@ fn has_one_leader(evidence: &ClusterEvidence) -> Condition {
 }
 
 pub(crate) fn compare_hashes(evidence: &ClusterEvidence) -> NextStep {
-    harmless!("compare the data of the members").by_shell(evidence.connection.etcdtop("diagnose --hashkv"))
+    harmless!("compare the data of the members").by_action(Action::HashCheck).with_flags(&evidence.connection)
 }
 
 pub(in crate::ops) fn no_corrupt(evidence: &ClusterEvidence) -> Condition {

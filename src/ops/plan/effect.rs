@@ -101,12 +101,16 @@ impl Plan {
     /// Returns `None` if no step defragments a member.
     fn describe_stall(&self) -> Option<Sentence> {
         let steps = self.steps.iter().filter(|s| s.action.defragmented_member().is_some()).collect_vec();
+        let is_non_blocking = self.is_non_blocking();
         let stall = match steps[..] {
             [] => return None,
             [only] => {
                 let name = only.defragmented_name().map_or("The member".into(), Sentence::from);
-                sentence!("{} stops responding for a time", name)
+                let effect =
+                    if is_non_blocking { "stalls only at the end" } else { "stops responding for a time" };
+                sentence!("{} {effect}", name)
             }
+            _ if is_non_blocking => "Each member stalls only at the end of its turn".into(),
             _ => "Members stop responding, one at a time".into(),
         };
         // The dialog of a longer plan has no row for each member, so the sentence has the longest time.
@@ -114,6 +118,21 @@ impl Plan {
             Some(forecast) if !self.is_plain_defragmentation() => sentence!("{}: {forecast}.", stall),
             _ => sentence!("{}.", stall),
         })
+    }
+
+    /// Returns whether each of its members copies the db in the background. See [`StallForecast::stall_percent`].
+    ///
+    /// [`StallForecast::stall_percent`]: crate::model::cluster::stall_forecast::StallForecast::stall_percent
+    pub(in crate::ops) fn is_non_blocking(&self) -> bool {
+        let mut forecasts = self.steps.iter().filter_map(|step| step.forecast).peekable();
+        forecasts.peek().is_some() && forecasts.all(|forecast| forecast.stall_percent.is_some())
+    }
+
+    pub(in crate::ops) fn describe_blocking(&self) -> &'static str {
+        if self.is_non_blocking() {
+            return "each member blocks its clients at the end of its defragmentation";
+        }
+        "each member blocks its clients while it is defragmented"
     }
 
     /// Returns whether it only defragments, possibly after a snapshot.

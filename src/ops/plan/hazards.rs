@@ -24,7 +24,7 @@ use super::builder::{PlanBuilder, PlanInput};
 use super::conditions::{Condition, Refusal, check_member, compare_hashes, diagnose, no_corrupt};
 use super::{CheckResult, Plan, PlanRequest, StepAction};
 use crate::advice::change::{Change, harmless};
-use crate::advice::next_step::NextStep;
+use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::Unit;
 use crate::diagnose::repair::advise_on_learner;
 use crate::diagnose::{Finding, Hazard, MemberKey};
@@ -153,8 +153,9 @@ fn find_in_view(evidence: &ClusterEvidence, different_data: &[MemberId]) -> Vec<
     }
     if evidence.has_no_space() {
         let next = Change::new("first free space")
-            .by_shell(evidence.connection.etcdtop("recover nospace"))
-            .measured();
+            .by_action(Action::Recover)
+            .measured()
+            .with_flags(&evidence.connection);
         found.push(FoundHazard::lasting(Hazard::NoSpace, None, Refusal::new("NOSPACE is raised", next)));
     }
     if let Some(change) = evidence.alarming_change() {

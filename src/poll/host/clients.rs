@@ -10,7 +10,7 @@ use std::time::Duration;
 use itertools::Itertools;
 use jiff::Timestamp;
 
-use crate::model::host::clients::{ClientLoad, ClientName};
+use crate::model::host::clients::{ClientDetails, ClientLoad, ClientName};
 use crate::model::metrics::{MAX_SCRAPE_AGE, NOW};
 use crate::model::units::time_between;
 use crate::model::{Bytes, MemberView, Ordered};
@@ -24,6 +24,7 @@ const SHORT_CLIENT_INTERVAL: Duration = Duration::from_millis(100);
 const SHORT_CLIENT_SEARCH: Duration = Duration::from_secs(10);
 /// The search reads at most 5,000 connections in a second. That costs less than one `ss` for them.
 const PAUSE_PER_CONNECTION: Duration = Duration::from_micros(200);
+const MAX_LISTED_SOCKETS: usize = 20;
 
 /// Returns the time until the next reading. `members` has the clients of each member, the busiest first.
 ///
@@ -105,6 +106,9 @@ impl ClientMeter {
             load.connections += 1;
             load.total.0 += socket.sent + socket.received;
             load.unsent.0 += socket.unsent;
+            if load.details.sockets.len() < MAX_LISTED_SOCKETS {
+                load.details.sockets.push((socket.remote, Bytes(socket.sent + socket.received)));
+            }
         }
         let mut recent = HashMap::<ClientName, ByteCounts>::new();
         for (name, bytes) in self.intervals.iter().flat_map(|(_, clients)| clients) {
@@ -193,6 +197,7 @@ fn idle_load(name: &ClientName, member: &str) -> ClientLoad {
         writes: None,
         total: Bytes(0),
         unsent: Bytes(0),
+        details: ClientDetails::default(),
     }
 }
 

@@ -197,8 +197,7 @@ async fn check_authentication(version: &str) {
     job.expect_exit(0, &["defrag", "--dry-run", "--user", "root:s3cret"]).await;
     let mut dashboard = Pty::etcdtop(120, 40, &["--endpoints", &endpoint, "--user", "guest:guest"]);
     dashboard.wait_healthy(1);
-    dashboard.keys("D");
-    dashboard.wait_words("root role");
+    dashboard.open_plan_for_all_members("root role");
     // The poller keeps its token, also for the member list, which needs one since 3.6.
     let access = ConnectionOptions {
         user: Some(Credentials { name: "root".into(), password: Secret::new("s3cret") }),

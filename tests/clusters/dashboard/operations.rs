@@ -33,7 +33,7 @@ pub struct OperationTest {
 }
 
 impl OperationTest {
-    fn start(spec: SandboxOptions) -> Self {
+    pub fn start(spec: SandboxOptions) -> Self {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let cluster = runtime.block_on(TestCluster::start(spec));
         let endpoints = cluster.endpoints_text();
@@ -102,7 +102,7 @@ impl OperationTest {
     /// Opens the plan of a rolling defragmentation that has no other steps, and types the name. Enter then starts the operation.
     fn open_defragmentation(&self, p: &mut Pty) {
         p.wait_healthy(self.cluster.members().len());
-        p.open_plan("D", " and press enter:");
+        p.open_plan_for_all_members(" and press enter:");
         p.wait_until("the choice about a snapshot", |s| {
             s.contains("[x] save one first") || s.contains("too little space")
         });
@@ -131,6 +131,18 @@ impl OperationTest {
         let mut journals =
             directory.map(|e| e.path()).filter(|p| p.extension().is_some_and(|e| e == "jsonl"));
         journals.next().map_or_else(String::new, |j| std::fs::read_to_string(j).unwrap())
+    }
+
+    /// Returns for each member how often etcd has defragmented it.
+    pub fn defragmentations(&self) -> Vec<u64> {
+        let counts = (0..self.cluster.members().len()).map(|member| {
+            let metrics = self.cluster.metrics(member).unwrap();
+            let count = metrics
+                .lines()
+                .find_map(|line| line.strip_prefix("etcd_disk_backend_defrag_duration_seconds_count "));
+            count.unwrap().parse().unwrap()
+        });
+        counts.collect()
     }
 
     pub fn snapshots(&self) -> PathBuf {
@@ -170,7 +182,7 @@ fn plan_is_not_confirmed_by_accident() {
     let etcd = WrappedEtcd::stable();
     let mut p = etcd.pty(120, 80, &["lab", "--load", "light"], &env);
     p.wait("HEALTHY");
-    let shown = p.open_plan("D", "[x] save one first");
+    let shown = p.open_plan_for_all_members("[x] save one first");
     assert!(shown.contains("checks passed") && shown.contains("Defragment all members of lab"), "{shown}");
     p.keys("\x1bOP");
     let shown = p.wait("Details of the plan");
@@ -196,7 +208,7 @@ fn plan_is_not_confirmed_by_accident() {
     p.keys("\x1b");
     p.wait("cancelled: nothing was changed");
     // A paste that the terminal does not mark is recognised by its speed.
-    p.open_plan("D", "[x] save one first");
+    p.open_plan_for_all_members("[x] save one first");
     p.send("lab\r\r\r");
     p.wait_until("the message about pasted text", |s| {
         s.lines().last().is_some_and(|l| l.contains("this looks like pasted text"))
@@ -400,6 +412,23 @@ fn operation_killed_during_a_step_is_resumed() {
     assert!(test.journal().contains("\"continues\":\"2"), "{}", test.journal());
     next.keys("q");
     assert!(next.exit().success());
+}
+
+#[test]
+fn stopped_defragmentation_is_resumed_and_no_member_stalls_twice() {
+    let test = OperationTest::behind_proxies();
+    let mut p = test.etcdtop();
+    let stalled = test.stall_defragmentation(&mut p);
+    p.keys("x");
+    p.wait("stops after");
+    drop(stalled);
+    p.wait_words("o resumes it");
+    assert_eq!(test.defragmentations().iter().sum::<u64>(), 1);
+    p.open_plan("o", " and press enter:");
+    test.type_name(&mut p);
+    p.keys("\r");
+    p.wait("  done in");
+    assert_eq!(test.defragmentations(), [1; 3]);
 }
 
 /// The command of `diagnose` does the rest, and stalls no member twice.

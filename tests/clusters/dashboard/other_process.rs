@@ -48,7 +48,7 @@ async fn operation_of_another_host_is_visible_and_blocks_plans_until_it_ends() {
     let saved = json(&here.expect_exit(0, &["snapshot", "save", "-o", "json"]).await);
     assert!(saved["file"].as_str().unwrap().starts_with(&format!("{name}-2")), "{saved}");
 
-    p.open_plan("D", "blocked: another operation is running");
+    p.open_plan_for_all_members("blocked: another operation is running");
     send(run.pid(), Signal::INT);
     assert_eq!(run.wait_for_exit().await.0, 130);
     p.wait_until("the new plan", |s| {

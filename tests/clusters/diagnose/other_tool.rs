@@ -41,7 +41,7 @@ async fn watch_another_tool(version: &str) {
     p.keys("\x1b");
     let shown = p.wait_until("the event", |s| pane_text(s, "Events").contains("m2 defragmented in"));
     assert!(shown.contains('▓') && !shown.contains("planned"), "{shown}");
-    p.open_plan("D", "can make Kubernetes controllers restart");
+    p.open_plan_for_all_members("can make Kubernetes controllers restart");
 
     let job = JobHost::new(cluster.endpoints_text());
     let report = json(&job.run(&["diagnose", "--for", "0s", "-o", "json"]).await);

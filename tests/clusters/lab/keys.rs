@@ -198,7 +198,8 @@ impl Student {
                 self.press(key);
                 self.confirm(text);
                 // Only the Overview shows the result in a window.
-                let is_open = |screen: &str| screen.contains("esc close");
+                // A long path can take the place of the key.
+                let is_open = |screen: &str| screen.contains("esc close") || screen.contains("├ Result ");
                 if is_open(&self.p.wait_until("the result", |s| is_open(s) || s.contains(": done"))) {
                     self.p.keys("\x1b");
                     self.p.wait_until("the closed window", |screen| !is_open(screen));

@@ -9,25 +9,26 @@ use etcdtop::lab::scenarios::TABLE;
 use etcdtop::lab::session::LabSession;
 use etcdtop::lab::view::diagram::Diagram;
 use etcdtop::lab::view::{ActionChoice, CoachView};
-use etcdtop::lab::{LabController, Load, LoadKind};
+use etcdtop::lab::{LabController, Load, LoadKind, MAINTENANCE_QUOTA, fill_for_maintenance};
 use etcdtop::model::ConnectionFlags;
 use etcdtop::model::VerdictKind;
 use etcdtop::poll::{ClusterPoller, HUNG_TIMEOUT, LocalOptions, PollOptions};
-use etcdtop::sandbox::free_ports;
+use etcdtop::sandbox::{SandboxOptions, free_ports};
 use etcdtop_diagnosis::testing::assess_cluster;
 use fastrand::Rng;
+use rustix::process::Signal;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::{directories, lab_processes};
-use crate::common::process::members;
+use crate::common::process::{members, send};
 use crate::common::pty::Pty;
 use crate::common::run::program;
 use crate::common::screen::pane;
 use crate::common::wait_timeout;
 use crate::support::capacity::{reserve, reserve_blocking};
-use crate::support::cluster::NEWEST;
+use crate::support::cluster::{NEWEST, TestCluster};
 use crate::support::wrapped_etcd::WrappedEtcd;
 
 const RANDOM_ACTIONS: usize = 20;
@@ -361,4 +362,23 @@ fn lab_without_a_lesson_offers_faults_repairs_and_diagrams() {
     p.keys("q");
     assert!(p.exit().success());
     assert_eq!(lab_processes(&directories), Vec::<String>::new());
+}
+
+#[test]
+fn lab_says_why_a_member_has_exited() {
+    let _reservation = reserve_blocking(1);
+    let etcd = WrappedEtcd::without_fsync();
+    let p = etcd.pty(120, 40, &["lab", "--members", "1"], &[]);
+    p.wait("HEALTHY");
+    send(members(p.pid())[0], Signal::KILL);
+    p.wait_words("m1 has exited: killed by signal 9");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn filling_ends_when_a_member_exits() {
+    let quota = Some(MAINTENANCE_QUOTA);
+    let cluster = TestCluster::start(SandboxOptions { members: 1, quota, ..SandboxOptions::default() }).await;
+    let pid = cluster.members()[0].pid().unwrap().cast_signed();
+    let error = fill_for_maintenance(&cluster, |_, _| send(pid, Signal::KILL)).await.unwrap_err();
+    assert!(error.to_string().contains("signal 9"), "{error}");
 }

@@ -27,6 +27,7 @@ pub enum Action {
     /// Only the dashboard resumes an operation.
     Resume,
     SaveSnapshot,
+    ShowFindings,
     ShowHost,
     /// Only the dashboard shows the log.
     ShowLog,
@@ -49,7 +50,7 @@ impl Action {
             Self::MoveLeader(to) => flags.etcdtop(&format!("move-leader {to}")),
             Self::Recover => flags.etcdtop("recover nospace"),
             Self::Resume | Self::ShowLog | Self::StartInLab => return None,
-            Self::ShowHost => flags.etcdtop("diagnose"),
+            Self::ShowFindings | Self::ShowHost => flags.etcdtop("diagnose"),
             Self::ShowSignals => flags.etcdtop("diagnose --explain"),
             Self::SaveSnapshot => flags.etcdtop("snapshot save"),
             Self::ShowSizes => flags.etcdtop("keys --sizes"),
@@ -150,6 +151,8 @@ pub struct Instruction {
     /// The parts of `text` that say when the step is right, such as `if it exits`.
     pub conditions: Vec<Sentence>,
     pub means: Means,
+    /// The action whose command [`NextStep::with_flags`] has written into `means`.
+    pub replaced_action: Option<Action>,
     pub basis: Basis,
     pub id: Option<StepId>,
 }
@@ -230,6 +233,7 @@ impl NextStep {
             text,
             conditions: Vec::new(),
             means: Means::Advice,
+            replaced_action: None,
             basis: Basis::Harmless,
             id: None,
         };
@@ -425,6 +429,9 @@ impl NextStep {
     #[must_use]
     pub fn with_flags(mut self, flags: &ConnectionFlags) -> Self {
         for step in self.steps.iter_mut().filter(|step| !matches!(step.means, Means::Link(_))) {
+            if let Some(action) = step.action() {
+                step.replaced_action = Some(action.clone());
+            }
             step.means = step.command(flags).map_or(Means::Advice, Means::Shell);
         }
         self

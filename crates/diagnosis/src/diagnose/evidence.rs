@@ -60,6 +60,8 @@ pub struct Sources<'a> {
     pub key_sizes: Option<&'a KeySizes>,
     pub size_estimate: Option<&'a SizeEstimate>,
     pub writes: Option<&'a WriteReport>,
+    /// The newest revisions, however old they are. They have no rates.
+    pub last_writes: Option<&'a WriteReport>,
     /// The writes in a snapshot, if they were read without `key_sizes`.
     pub kept_writes: Option<&'a WriteReport>,
     /// The lab injects its faults with signals, and its logs outlast their repair. So neither counts there.

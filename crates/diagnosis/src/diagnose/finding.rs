@@ -127,6 +127,10 @@ pub struct Finding {
     pub(in crate::diagnose) observations: Vec<Sentence>,
     /// See [`Self::shown_pane`].
     pub(crate) pane: Pane,
+    /// Whether the client that writes most is its cause, although its pane is not the list of clients.
+    pub(in crate::diagnose) has_writer: bool,
+    /// Why a recovery from NOSPACE would not help for long. Its plan quotes them.
+    pub recovery_warnings: Vec<Sentence>,
 
     // What to do.
     /// The incident adds steps, and replaces those that are blocked now.
@@ -207,6 +211,8 @@ impl Finding {
             measurement: None,
             next,
             pane: Pane::Explanation,
+            has_writer: false,
+            recovery_warnings: Vec::new(),
             evidence: Vec::new(),
             cause: None,
             conflict: None,
@@ -502,9 +508,17 @@ impl Finding {
         self.with_details(self.line())
     }
 
+    /// Returns the value in which its client stands out, or `None` if it is not about a load.
+    pub(in crate::diagnose) const fn client_order(&self) -> Option<ClientOrder> {
+        if let Pane::Clients(order) = self.shown_pane() {
+            return Some(order);
+        }
+        if self.has_writer { Some(ClientOrder::Writes) } else { None }
+    }
+
     /// Returns whether it is about a load that goes on.
     pub fn needs_clients(&self) -> bool {
-        matches!(self.shown_pane(), Pane::Clients(_)) && self.life.is_lasting()
+        self.client_order().is_some() && self.life.is_lasting()
     }
 
     /// Returns whether the other programs of this host can be its cause.

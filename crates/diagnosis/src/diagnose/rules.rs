@@ -14,6 +14,7 @@ mod rule;
 pub(super) mod settings;
 mod space;
 mod tls;
+mod top_writer;
 mod unusual;
 mod versions;
 

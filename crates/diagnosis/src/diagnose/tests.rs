@@ -4,6 +4,7 @@ mod advice;
 mod causes;
 mod culprits;
 mod defragmentations;
+mod growth;
 mod history;
 mod incidents;
 mod installations;

@@ -481,6 +481,11 @@ impl MemberView {
         self.status.as_ref()?.db_size_in_use
     }
 
+    /// Returns whether it responds during a defragmentation, except at the end.
+    pub fn has_non_blocking_defrag(&self) -> bool {
+        self.metrics.as_ref().is_some_and(|metrics| metrics.has_non_blocking_defrag)
+    }
+
     /// Returns whether this host cannot reach its client URLs, but other members are connected to it.
     pub fn is_hidden(&self) -> bool {
         self.state == MemberState::OutOfReach && self.has_peers == Some(true) && !self.is_in_pod()

@@ -95,6 +95,12 @@ pub struct MetricsSample {
     /// `etcd_disk_backend_defrag_duration_seconds_sum`, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub defragmentation_millis: Option<u64>,
+    /// `etcd_server_feature_enabled` of the gate `NonBlockingDefrag`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_non_blocking_defrag: bool,
+    /// `etcd_disk_backend_defrag_blocking_duration_seconds_sum`, in milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blocking_millis: Option<u64>,
     /// `etcd_debugging_mvcc_db_compaction_last` (from 3.5 on), or `None` without a compaction since the
     /// start.
     pub compacted_at: Option<Timestamp>,

@@ -86,6 +86,7 @@ pub fn run(global: &GlobalArgs, args: &DefragArgs) -> Result<Exit> {
             quota: args.quota,
             compact: args.compaction.then_some(args.keep),
             disarm: args.auto_disarm,
+            ..DefragOptions::default()
         }))
     })
 }

@@ -169,7 +169,7 @@ impl ContextCluster {
             return Self::default();
         }
         let Ok(settings) = load(&inputs(global)) else { return Self::default() };
-        if let Ok(cluster) = run_async(Box::pin(Self::ask(&settings))) {
+        if let Ok(cluster) = run_async(Self::ask(&settings)) {
             return cluster;
         }
         let memory = call_with_timeout(DIRECTORY_TIMEOUT, move || memory_of_selected_cluster(&settings));

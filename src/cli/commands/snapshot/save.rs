@@ -202,7 +202,7 @@ fn save(
     let options = RunOptions { hold_policy: HoldPolicy::from_flag(args.no_hold), ..RunOptions::default() };
     let args = &ChangeArgs::for_snapshot(args.run.clone(), args.keep);
     let command = PlanCommand { name: "snapshot save", args, options };
-    run_async(Box::pin(run_plan(settings, &command, request, deadline)))
+    run_async(run_plan(settings, &command, request, deadline))
 }
 
 fn warn_of_many_holds(directory: PathBuf) {

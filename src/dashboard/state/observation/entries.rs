@@ -100,6 +100,13 @@ impl Observation {
     fn observe(&mut self, evidence: Arc<ClusterEvidence>, session: &SessionInfo) {
         self.data_time = evidence.at;
         self.display_time = evidence.at;
+        // The next incident can have another cause.
+        if evidence.has_no_space() != self.evidence().has_no_space() {
+            self.keys.growth.estimate = None;
+        }
+        if !self.findings().iter().any(|finding| finding.rule().needs_keys) {
+            self.keys.growth.last_writes = None;
+        }
         let snapshot = self.known_snapshot(&evidence, session);
         let known = &self.operations;
         let last_poll = self.evidence().at;
@@ -115,7 +122,9 @@ impl Observation {
             compacts_first: demo.is_some_and(|guide| guide.asks_for_compaction()),
             hashes: self.hashes.as_ref(),
             key_sizes: self.keys.sizes.as_deref(),
+            size_estimate: self.keys.growth.estimate.as_deref(),
             writes: self.keys.writes.as_deref(),
+            last_writes: self.keys.growth.last_writes.as_deref(),
             is_lab: session.lab,
             has_coach: self.coach.is_some(),
             ..snapshot.sources()

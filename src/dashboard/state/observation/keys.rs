@@ -9,7 +9,8 @@ use jiff::Timestamp;
 use crate::kubernetes::KeyDetails;
 use crate::model::Ordered;
 use crate::model::keys::{
-    GroupSizes, KeyCounts, KeyGroup, KeyLevel, KeyReport, KeySizes, Summable, WriteCounts, WriteReport,
+    GroupSizes, KeyCounts, KeyGroup, KeyLevel, KeyReport, KeySizes, SizeEstimate, Summable, WriteCounts,
+    WriteReport,
 };
 use crate::model::units::time_between;
 use crate::ops::Progress;
@@ -28,11 +29,20 @@ pub struct KeyData {
     pub counts: Vec<Arc<KeyCounts>>,
     pub sizes: Option<Arc<KeySizes>>,
     pub writes: Option<Arc<WriteReport>>,
+    pub growth: KeyGrowth,
     /// The details of the opened key are `None` if it does not exist.
     pub details: Option<(KeyGroup, Option<Box<KeyDetails>>)>,
     /// `None` unless the sizes are being read.
     pub sizes_progress: Option<Progress>,
     pub errors: BTreeMap<KeyQuery, String>,
+}
+
+/// What was read for a finding about a db that is full, or grows quickly. It is not recorded.
+#[derive(Clone, Debug, Default)]
+pub struct KeyGrowth {
+    /// Only read under NOSPACE.
+    pub estimate: Option<Arc<SizeEstimate>>,
+    pub last_writes: Option<Arc<WriteReport>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
@@ -49,6 +59,7 @@ pub enum KeysEvent {
     Report(KeyReport),
     Details(KeyGroup, Option<Box<KeyDetails>>),
     SizesProgress(Progress),
+    Growth(KeyGrowth),
     Failed(KeyQuery, String),
 }
 
@@ -115,6 +126,10 @@ impl KeyData {
             }
             KeysEvent::SizesProgress(progress) => {
                 self.sizes_progress = self.sizes_progress.and(Some(progress));
+                return;
+            }
+            KeysEvent::Growth(growth) => {
+                self.growth = growth;
                 return;
             }
             KeysEvent::Failed(query, reason) => (query, Some(reason)),

@@ -20,10 +20,11 @@ use tui_input::{Input, InputRequest};
 use super::confirmation::{Confirmation, DialogResult, next_field};
 use crate::dashboard::state::key::{Key, KeyCode, MAX_PASTED_CHARS};
 use crate::model::text::{printable, without_credentials};
-use crate::model::{ClusterView, MemberState, MemberView, Role};
+use crate::model::{ClusterView, MemberId, MemberState, MemberView, Role};
 use crate::ops::dispatch::dialog_names;
 use crate::ops::journal::history::PastOperation;
 use crate::ops::operations::defrag::leader::can_move_leader;
+use crate::ops::operations::defrag::plan::requested_members;
 use crate::ops::operations::delete::DeleteRequest;
 use crate::ops::operations::member::MemberRequest;
 use crate::ops::plan::evidence::mark_resumed;
@@ -41,6 +42,8 @@ use crate::snapshot::DirectoryError;
 pub enum PlanField {
     NewName,
     PeerUrls,
+    /// Whether this member is defragmented.
+    Member(MemberId),
     CompactFirst,
     Keep,
     /// The member that the snapshot is saved from.
@@ -97,6 +100,7 @@ impl PlanDialog {
     pub fn fields(&self) -> Vec<PlanField> {
         let evidence = &self.evidence.evidence;
         let mut fields: Vec<_> = self.texts.keys().copied().collect();
+        fields.extend(self.selectable_members().iter().filter_map(|m| m.id).map(PlanField::Member));
         if let PlanRequest::Defragment(options) = &self.request
             && (options.compact.is_some() || options.members.is_empty() && evidence.old_revisions() > 0)
         {
@@ -123,7 +127,18 @@ impl PlanDialog {
         fields
     }
 
-    fn defragmented_members(&self) -> impl Iterator<Item = &MemberView> {
+    /// Returns the members that the user can select and deselect, in the order of the plan.
+    pub fn selectable_members(&self) -> Vec<&MemberView> {
+        let PlanRequest::Defragment(options) = &self.request else { return Vec::new() };
+        if options.members.len() == 1 {
+            return Vec::new();
+        }
+        let mut members = requested_members(&self.evidence.evidence, options);
+        members.retain(|m| m.is_voter() && m.state.is_responding());
+        members
+    }
+
+    pub fn defragmented_members(&self) -> impl Iterator<Item = &MemberView> {
         self.plan.steps.iter().filter_map(|s| self.evidence.evidence.member(s.action.defragmented_member()?))
     }
 
@@ -276,6 +291,10 @@ impl PlanDialog {
         let keep = self.keep().unwrap_or_default();
         let source = self.source().and_then(|m| m.id);
         match (self.focus, &mut self.request) {
+            (PlanField::Member(id), PlanRequest::Defragment(options)) => {
+                let is_selected = self.plan.steps.iter().any(|s| s.action.defragmented_member() == Some(id));
+                options.select(id, !is_selected);
+            }
             (PlanField::Keep, _) => {
                 let mut choices = KEEP_CHOICES.into_iter();
                 let next = if by < 0 { choices.rfind(|n| *n < keep) } else { choices.find(|n| *n > keep) };
@@ -302,7 +321,17 @@ impl PlanDialog {
             (PlanField::SnapshotFirst, _) => self.has_snapshot = !self.has_snapshot,
             _ => {}
         }
+        let had_no_step = self.plan.steps.is_empty();
+        let earlier_change = self.user_change;
         self.plan_after_edit();
+        // The free space can be known only later, and must then still select the snapshot.
+        if matches!(self.focus, PlanField::Member(_)) {
+            self.user_change = earlier_change.max(UserChange::Selection);
+        }
+        // A plan without steps has needed no snapshot.
+        if had_no_step && self.focus != PlanField::SnapshotFirst {
+            self.choose_safe_options();
+        }
     }
 
     const fn set_keep(&mut self, number: u64) {

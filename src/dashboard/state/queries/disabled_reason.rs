@@ -153,9 +153,6 @@ fn check_open(state: &State) -> Reason {
     if state.details.is_some() {
         return Some(DETAILS_ARE_OPEN);
     }
-    if state.screen == Screen::Load {
-        return Some("this row has no details");
-    }
     check_selected_row(state)
 }
 

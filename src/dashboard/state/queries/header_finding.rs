@@ -79,7 +79,9 @@ pub fn explained_finding(state: &State) -> Option<&Finding> {
 fn replaces_result(state: &State, finding: &Finding) -> bool {
     let is_current = finding.parts().iter().any(Finding::is_failure)
         || !has_unpolled_operation(state) && !finding.has_own_times();
-    finding.severity == Severity::Critical && is_current
+    // The db fills again, and there may be only seconds to stop that.
+    let is_new_growth = finding.rule().needs_keys && finding.life.is_lasting();
+    is_current && (finding.severity == Severity::Critical || is_new_growth)
 }
 
 /// Returns whether the findings do not know the result of the operation on screen.

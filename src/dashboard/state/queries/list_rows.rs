@@ -19,7 +19,7 @@ use crate::model::cluster::fleet::ContextRow;
 use crate::model::host::clients::ClientLoad;
 use crate::model::keys::KeyGroup;
 use crate::model::text::shell_quoted;
-use crate::model::{Bytes, MemberStatus, MemberView, Order, Ordered, Role};
+use crate::model::{Bytes, MemberId, MemberStatus, MemberView, Order, Ordered, Role};
 use crate::snapshot::SavedSnapshot;
 
 /// The Overview has a row for this many members at 80x24.
@@ -105,6 +105,21 @@ impl State {
             });
         }
         ShownRows::new(self, ListId::Members, members)
+    }
+
+    /// Returns the member that the charts follow. Until the user selects one, that is the member with the worst
+    /// finding, or else the leader.
+    pub fn followed_member(&self) -> Option<MemberId> {
+        let selected = self.members().selected().and_then(|m| m.id);
+        if self.lists.member_selected_at.is_some() {
+            return selected;
+        }
+        let evidence = self.shown.evidence();
+        let with_problem =
+            evidence.members.iter().filter_map(|m| Some((m, worst_problem_of(self.shown.findings(), m)?)));
+        let worst =
+            with_problem.min_by_key(|(m, finding)| (Reverse(finding.severity), m.id != evidence.leader));
+        worst.and_then(|(m, _)| m.id).or(evidence.leader).or(selected)
     }
 
     pub(crate) fn signal_rows(&self) -> ShownRows<'_, Signal> {

@@ -66,7 +66,8 @@ fn on_filter_key(state: &mut State, key: Key) {
 
 fn is_explained(state: &State) -> bool {
     let pane = state.charts.evidence.as_ref().map(|shown| shown.finding.shown_pane());
-    pane == Some(Pane::Explanation) && matches!(state.overlay, Some(Overlay::Explain { .. }))
+    pane == Some(Pane::Explanation)
+        && matches!(state.overlay, Some(Overlay::Explain { .. } | Overlay::Glossary { .. }))
 }
 
 fn on_explanation_key(state: &mut State, key: Key) {
@@ -84,19 +85,24 @@ fn on_overlay_key(state: &mut State, key: Key) {
     use ActionId::{Down, First, Last, PageDown, PageUp, Up};
     let action = state.keymap.action(key);
     match &mut state.overlay {
-        Some(Overlay::Help { .. } | Overlay::Explain { .. } | Overlay::Coach { .. })
-            if key.code == KeyCode::Esc =>
-        {
-            close(state);
+        Some(overlay) if overlay.is_page() && key.code == KeyCode::Esc => close(state),
+        Some(overlay @ Overlay::Explain { under: None, .. }) if action == Some(ActionId::Switch) => {
+            *overlay = Overlay::Glossary { scroll: 0 };
         }
-        Some(overlay @ (Overlay::Help { .. } | Overlay::Explain { .. } | Overlay::Coach { .. })) => {
-            match action {
-                Some(ActionId::Back | ActionId::Quit | ActionId::Help | ActionId::Explain) => close(state),
-                Some(ActionId::Coach) if matches!(overlay, Overlay::Coach { .. }) => close(state),
-                Some(id @ (Up | Down | PageUp | PageDown | First | Last)) => perform(state, id),
-                _ => {}
-            }
+        Some(overlay @ Overlay::Glossary { .. }) if action == Some(ActionId::Switch) => {
+            *overlay = Overlay::Explain { scroll: 0, under: None };
         }
+        Some(
+            overlay @ (Overlay::Help { .. }
+            | Overlay::Explain { .. }
+            | Overlay::Coach { .. }
+            | Overlay::Glossary { .. }),
+        ) => match action {
+            Some(ActionId::Back | ActionId::Quit | ActionId::Help | ActionId::Explain) => close(state),
+            Some(ActionId::Coach) if matches!(overlay, Overlay::Coach { .. }) => close(state),
+            Some(id @ (Up | Down | PageUp | PageDown | First | Last)) => perform(state, id),
+            _ => {}
+        },
         Some(Overlay::Palette { .. }) => on_palette_key(state, key),
         Some(Overlay::Plan(_) | Overlay::Prune(_)) if key.code == KeyCode::Enter && state.is_paste => {
             state.show_error("this looks like pasted text: press enter again");

@@ -122,6 +122,7 @@ pub(super) fn copy(state: &mut State) {
     let text = match (&state.details, state.screen.list()) {
         (Some(DetailsPage::Member(_)), _) => state.members().selected().map(ListRow::clipboard_text),
         (Some(DetailsPage::LogRow(row)), _) => Some(row.clipboard_text()),
+        (Some(DetailsPage::Client(client)), _) => Some(client.clipboard_text()),
         (_, ListId::Snapshots) => state.selected_snapshot().map(ListRow::clipboard_text),
         (_, ListId::Keys) => state.selected_key_group().map(KeyGroup::shell_quoted),
         (_, list) => state.list(list).selected().map(ListRow::clipboard_text),

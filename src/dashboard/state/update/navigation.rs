@@ -81,7 +81,10 @@ pub(super) fn open(state: &mut State) {
         ListId::Keys => keys::open(state),
         ListId::Contexts => fleet::open(state),
         ListId::Log => open_log_row(state),
-        ListId::Clients => {}
+        ListId::Clients => {
+            state.details = state.clients().selected().cloned().map(DetailsPage::Client);
+            state.scroll = 0;
+        }
     }
 }
 
@@ -198,6 +201,11 @@ fn move_mark(state: &mut State, rows: i16) {
 
 /// Explains the screen, or the plan in an open dialog.
 pub(super) fn explain(state: &mut State) {
+    // The findings of one cluster do not explain the list of all clusters.
+    if state.screen == Screen::Fleet && state.overlay.is_none() {
+        state.overlay = Some(Overlay::Glossary { scroll: 0 });
+        return;
+    }
     let under = state.overlay.take().map(Box::new);
     state.overlay = Some(Overlay::Explain { scroll: 0, under });
 }

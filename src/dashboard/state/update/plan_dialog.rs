@@ -20,7 +20,9 @@ pub(super) fn open(state: &mut State, id: ActionId) {
     let request = match id {
         ActionId::Compact if offers_full_compaction(state) => PlanRequest::Compact(KeepRevisions::Last(0)),
         ActionId::Compact => PlanRequest::Compact(KeepRevisions::Last(evidence.revisions_to_keep())),
-        ActionId::RollingDefrag => PlanRequest::Defragment(DefragOptions::default()),
+        ActionId::RollingDefrag => {
+            PlanRequest::Defragment(DefragOptions { needs_gain: true, ..DefragOptions::default() })
+        }
         ActionId::Snapshot => {
             let directory = state.session.snapshot_path.clone();
             PlanRequest::Snapshot { member: None, directory, name: None, verify: VerifyLevel::Full }
@@ -54,12 +56,15 @@ pub(super) fn open_for_member(state: &mut State, id: ActionId, member: Option<Me
 
 fn resume(state: &mut State) {
     let history = &state.newest().operations.history;
-    let (Some(interrupted), None) = (history.operation_to_resume(), history.running_elsewhere()) else {
+    if history.running_elsewhere().is_some() {
+        return state.show_error("another operation runs: one at a time");
+    }
+    let Some(past) = history.operation_to_resume() else {
         return state.show_error("there is no operation to resume");
     };
-    match history.remaining_request(interrupted, state.newest().evidence()) {
-        Ok(request) => open_request(state, request, Some(interrupted.clone())),
-        Err(reason) if interrupted.request.is_none() => state.show_error(reason.to_string()),
+    match history.remaining_request(past, state.newest().evidence()) {
+        Ok(request) => open_request(state, request, Some(past.clone())),
+        Err(reason) if past.request.is_none() => state.show_error(reason.to_string()),
         Err(reason) => state.show_message(format!("nothing left to resume: {reason}")),
     }
 }
@@ -140,6 +145,7 @@ fn evidence(state: &State) -> PlanInput {
         probes: operations.probes.clone(),
         findings: diagnosis.findings_for_plan().into_iter().chain(diagnoser.hidden_findings()).collect(),
         defragmentations: diagnoser.history().defragmentations.clone(),
+        is_idle: diagnoser.history().write_rate().is_none_or(|rate| rate == 0.0),
         defrag_delay: state.session.demo.and_then(|guide| guide.defrag_delay),
         cluster_name: state.session.cluster_name(evidence.cluster_id),
         endpoints: state.session.endpoints.clone(),

@@ -31,6 +31,7 @@ pub(super) fn perform(state: &mut State, finding: &Finding) -> bool {
         | Action::Recover
         | Action::Resume
         | Action::SaveSnapshot
+        | Action::ShowFindings
         | Action::ShowSignals
         | Action::ShowSizes
         | Action::ShowWriters

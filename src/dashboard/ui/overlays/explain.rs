@@ -1,4 +1,4 @@
-//! Lists all findings with their steps, and explains the values of the open screen from the glossary.
+//! Lists all findings with their steps.
 
 use std::time::Duration;
 
@@ -12,16 +12,14 @@ use crate::dashboard::state::overlay::Overlay;
 use crate::dashboard::state::{ActionId, State};
 use crate::dashboard::ui::panes::operation::instructions::{self, wrap_guide};
 use crate::dashboard::ui::panes::worst_finding::{connection, current_steps};
-use crate::dashboard::ui::screens;
 use crate::dashboard::ui::style::{CURSOR, Mark, SELECTED};
 use crate::dashboard::ui::surface::Surface;
 use crate::dashboard::ui::text::keys::{hint, key};
 use crate::dashboard::ui::text::lines::{
-    StyledLine, bold, hang, marked, muted, pad, sections, styled, to_u16, width, wrap,
+    StyledLine, hang, join, marked, muted, pad, sections, styled, to_u16, width, wrap,
 };
 use crate::dashboard::ui::text::names::render;
 use crate::diagnose::{Finding, Pane};
-use crate::glossary::GLOSSARY;
 use crate::model::units::{age, time_between};
 
 /// A part of the list. The cursor scrolls through a long section before it goes to the next section.
@@ -42,27 +40,10 @@ fn list_sections(state: &State, columns: u16) -> Vec<ListSection<'_>> {
         details.extend(labelled("why", [muted(f.meaning)].into_iter(), columns));
         all.push(ListSection { finding: Some(f), lines: finding_lines(state, f, columns), details });
     }
-    let entries = GLOSSARY.values.iter().filter(|e| e.topics.contains(&screens::info(state.screen).topic));
-    let values = entries.map(|entry| {
-        let source = muted(format!("from {}", entry.source));
-        let texts = [
-            entry.meaning.clone().into(),
-            source,
-            muted(&entry.threshold),
-            key(format!("$ {}", entry.etcdctl)),
-        ];
-        (
-            &entry.term,
-            texts
-                .into_iter()
-                .filter(|text| width(text) > 0)
-                .flat_map(|text| hang("  ", text, columns))
-                .collect(),
-        )
-    });
-    let lines = [vec![bold("VALUES ON THIS SCREEN")], sections(values)].concat();
-    all.push(ListSection { lines, ..ListSection::default() });
     all.retain(|section| !section.lines.is_empty());
+    if all.is_empty() {
+        all.push(ListSection { lines: vec![muted("no findings")], ..ListSection::default() });
+    }
     all
 }
 
@@ -159,8 +140,11 @@ fn draw_list(state: &State, area: Rect, surface: &mut Surface, position: usize) 
     let inner = surface.window(
         area,
         [columns + 4, to_u16(lines.len())],
-        "Findings and values",
-        page_keys(state, open),
+        "Findings",
+        page_keys(
+            state,
+            Some(join([open, Some(hint(state.keymap.first(ActionId::Switch), "glossary"))], "  ")),
+        ),
     );
     surface.page(inner, lines, to_u16(first));
     surface.layout.max_scroll = to_u16(stops.len() - 1);

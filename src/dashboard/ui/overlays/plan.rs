@@ -2,7 +2,8 @@
 
 use ratatui::layout::Rect;
 
-use super::plan_details::wrap_step;
+use super::plan_details::{step_with_key, wrap_step};
+use super::plan_members::member_rows;
 use super::window::{dialog_columns, draw_dialog, field_mark, name_prompt};
 use crate::dashboard::state::overlay::plan::{PlanDialog, PlanField};
 use crate::dashboard::state::{ActionId, State};
@@ -13,17 +14,17 @@ use crate::dashboard::ui::text::keys::{hints, input_line, left_right, up_down};
 use crate::dashboard::ui::text::lines::{
     StyledLine, align, fit_middle, hang, marked, muted, pad, spans, styled, width, wrap,
 };
-use crate::dashboard::ui::text::names::{MAX_NAME_WIDTH, member_style, name, render, role_suffix};
-use crate::dashboard::ui::text::values::{count, value};
-use crate::dashboard::ui::widgets::bar::two_part_bar;
+use crate::dashboard::ui::text::names::{name, render};
+use crate::dashboard::ui::text::values::count;
 use crate::model::text::printable;
 use crate::model::units::{age, quantity, thousands, time_between};
-use crate::model::{Sentence, sentence};
+use crate::model::{MemberKey, Sentence, sentence};
 use crate::ops::dispatch::dialog_title;
+use crate::ops::operations::defrag::gain::advise_on_old_revisions;
 use crate::ops::operations::defrag::leader::should_move_first;
 use crate::ops::plan::conditions::Refusal;
 use crate::ops::plan::rows::PlanRow;
-use crate::ops::plan::{CheckResult, PlanRequest, PreflightCheck, VerifyLevel};
+use crate::ops::plan::{CheckResult, PlanRequest, VerifyLevel};
 use crate::ops::table::properties::Scope;
 
 const LABEL_WIDTH: u16 = 11;
@@ -37,27 +38,20 @@ const CHECKS: usize = 4;
 const NAME: usize = 5;
 const KEYS: usize = 6;
 
-/// How much of the checks the dialog shows.
-#[derive(Clone, Copy)]
-struct CheckDetail {
-    /// The number of texts and commands in the next steps of the checks that block.
-    max_steps: usize,
-    /// A warning loses its details to fit into this width.
-    warning_columns: usize,
-}
-
 /// Draws the dialog as high as its contents. A small terminal lacks these, in this order:
 ///
 /// 1. empty rows
 /// 2. the details of warnings, if the plan only frees space
-/// 3. the steps of the plan, and then the table of copies
-/// 4. the next steps of a refusal
-/// 5. the end of the checks, and then the end of the effect
+/// 3. the steps of the plan, the remarks of the effect, and then the table of copies
+/// 4. the end of the checks, and then the end of the effect
 pub fn draw(state: &State, body: Rect, surface: &mut Surface, dialog: &PlanDialog) {
     let columns = dialog_columns(body);
     let mut parts: [Vec<StyledLine>; 7] = Default::default();
-    parts[EFFECT] =
-        effect(state, dialog).iter().flat_map(|text| wrap(render(state, text), columns)).collect();
+    let effect_rows = |has_remarks| {
+        let texts = effect(state, dialog, has_remarks);
+        texts.iter().flat_map(|text| wrap(render(state, text), columns)).collect()
+    };
+    parts[EFFECT] = effect_rows(true);
     parts[OPTIONS] = option_rows(state, dialog, columns);
     if dialog.needs_name() {
         parts[NAME].push(name_prompt(&dialog.confirmation, dialog.focus == PlanField::Name, columns));
@@ -66,20 +60,17 @@ pub fn draw(state: &State, body: Rect, surface: &mut Surface, dialog: &PlanDialo
     let max_height = usize::from(body.bottom());
     // An empty field is no mistake of the user, so the plan appears when the form is filled in.
     if dialog.empty_field().is_none() {
-        let max_steps = refusals(dialog).map(|refusal| refusal.step_rows().len()).sum();
-        let mut detail = CheckDetail { max_steps, warning_columns: usize::MAX };
         parts[COPIES] = copy_rows(state, dialog, columns);
         parts[STEPS] = step_rows(state, dialog, columns);
-        parts[CHECKS] = check_rows(state, dialog, columns, detail);
+        parts[CHECKS] = check_rows(state, dialog, columns, usize::MAX);
         if needed_rows(&parts) > max_height && dialog.request.properties().scope == Scope::Space {
-            detail.warning_columns = columns.saturating_sub(2).into();
-            parts[CHECKS] = check_rows(state, dialog, columns, detail);
+            parts[CHECKS] = check_rows(state, dialog, columns, columns.saturating_sub(2).into());
         }
+        if needed_rows(&parts) - parts[STEPS].len().saturating_sub(1) > max_height {
+            parts[EFFECT] = effect_rows(false);
+        }
+        scroll_to_selected_member(dialog, &mut parts, max_height);
         cut_steps_and_copies(&mut parts, max_height);
-        while needed_rows(&parts) > max_height && detail.max_steps > 0 {
-            detail.max_steps -= 1;
-            parts[CHECKS] = check_rows(state, dialog, columns, detail);
-        }
     }
     cut_part(&mut parts, CHECKS, max_height);
     cut_part(&mut parts, EFFECT, max_height);
@@ -118,6 +109,17 @@ fn cut_part(parts: &mut [Vec<StyledLine>], part: usize, max_height: usize) {
     }
 }
 
+/// Moves the first member rows to the end, where they are cut, until the selected one stays.
+fn scroll_to_selected_member(dialog: &PlanDialog, parts: &mut [Vec<StyledLine>], max_height: usize) {
+    let PlanField::Member(id) = dialog.focus else { return };
+    let excess = needed_rows(parts).saturating_sub(max_height);
+    let Some(position) = dialog.selectable_members().iter().position(|m| m.id == Some(id)) else { return };
+    if excess > 0 {
+        let kept = parts[STEPS].len().saturating_sub(excess + 1).max(1);
+        parts[STEPS].rotate_left((position + 1).saturating_sub(kept));
+    }
+}
+
 /// The table of copies is shown whole or not at all, because a part of it cannot be compared.
 fn cut_steps_and_copies(parts: &mut [Vec<StyledLine>], max_height: usize) {
     let hidden = parts[COPIES].len() + parts[STEPS].len();
@@ -133,13 +135,21 @@ fn more_rows(hidden: usize) -> StyledLine {
 }
 
 /// Describes the effect in a few sentences. The details have all consequences.
-fn effect(state: &State, dialog: &PlanDialog) -> Vec<Sentence> {
+fn effect(state: &State, dialog: &PlanDialog, has_remarks: bool) -> Vec<Sentence> {
     let plan = &dialog.plan;
     if plan.steps.is_empty() && dialog.empty_field().is_none() {
-        return plan.data_consequences.clone();
+        if plan.refusal().is_some() || dialog.selectable_members().is_empty() {
+            return plan.data_consequences.clone();
+        }
+        let compact =
+            advise_on_old_revisions(&dialog.evidence.evidence).map_or_default(|text| format!(" {text}."));
+        return vec![sentence!("Nothing to do: each member is skipped. Space selects one.{compact}")];
     }
     let effect = plan.effect(&dialog.evidence.evidence, &state.keymap.first(ActionId::RollingDefrag));
-    [effect.summary.as_slice(), &plan.data_consequences].concat()
+    // The option for the leader says what the remark of a defragmentation says.
+    let has_remarks = has_remarks && dialog.can_start() && !dialog.fields().contains(&PlanField::MoveLeader);
+    let remarks = if has_remarks { effect.remarks } else { Vec::new() };
+    [effect.summary, remarks, plan.data_consequences.clone()].concat()
 }
 
 fn copy_rows(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine> {
@@ -151,46 +161,40 @@ fn copy_rows(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine
     rows
 }
 
-fn refusals(dialog: &PlanDialog) -> impl Iterator<Item = Refusal> {
-    dialog.plan.checks.iter().filter(|c| c.result == CheckResult::Block).map(PreflightCheck::message)
-}
-
-/// Returns the number of passed checks or the checks that block, and then the warnings.
-fn check_rows(state: &State, dialog: &PlanDialog, columns: u16, detail: CheckDetail) -> Vec<StyledLine> {
+/// Returns the first check that blocks. Without one, returns the number of passed checks, and the warnings.
+/// A warning loses its details to fit into `warning_columns`.
+fn check_rows(state: &State, dialog: &PlanDialog, columns: u16, warning_columns: usize) -> Vec<StyledLine> {
     let plan = &dialog.plan;
-    let mut rows = Vec::new();
+    let mut rows = plan.refusal().map_or_default(|refusal| refusal_rows(state, &refusal, columns));
+    if !rows.is_empty() && plan.describe_risk().is_none() {
+        return rows;
+    }
     let passed = plan.checks.iter().filter(|c| c.result == CheckResult::Pass).count();
     if dialog.can_start() && passed > 0 {
         let since = time_between(dialog.evidence.evidence.at, state.shown.data_time);
         let when = (since.as_secs() >= 60).then(|| format!(" {} ago", age(since)));
         rows.push(marked(Mark::Done, spans![count(passed, "check"), " passed", when]));
     }
-    let mut steps_left = detail.max_steps;
-    let mut hidden = 0;
-    for refusal in refusals(dialog) {
-        let reason = render(state, &sentence!("blocked: {}", refusal.first_line()));
-        rows.extend(marked_rows(Mark::Critical, reason, columns));
-        // The start of a command is not shown without its end.
-        for step in refusal.step_rows().iter().map(|step| wrap_step(step, columns)) {
-            if steps_left == 0 {
-                hidden += step.len();
-            } else {
-                steps_left -= 1;
-                rows.extend(step);
-            }
-        }
-    }
-    if hidden > 0 {
-        rows.push(more_rows(hidden));
-    }
     let warnings = plan.checks.iter().filter(|c| c.result == CheckResult::Warn).map(|c| &c.line);
     for text in plan.describe_risk().into_iter().chain(warnings) {
-        rows.extend(marked_rows(
-            Mark::Warning,
-            render(state, &text.shorten(detail.warning_columns)),
-            columns,
-        ));
+        rows.extend(marked_rows(Mark::Warning, render(state, &text.shorten(warning_columns)), columns));
     }
+    rows
+}
+
+/// Returns the reason and its first step. The details have the other steps.
+fn refusal_rows(state: &State, refusal: &Refusal, columns: u16) -> Vec<StyledLine> {
+    let mut rows =
+        marked_rows(Mark::Critical, render(state, &sentence!("blocked: {}", &refusal.reason)), columns);
+    let Some((first, others)) = refusal.next.steps().split_first() else { return rows };
+    let (text, command) = step_with_key(state, first);
+    let more = if others.is_empty() {
+        String::new()
+    } else {
+        format!("   f1: {}", count(others.len(), "more step"))
+    };
+    rows.extend(hang(muted("  next  "), spans![render(state, &text), muted(more)], columns));
+    rows.extend(command.iter().flat_map(|command| wrap_step(command, columns)));
     rows
 }
 
@@ -214,7 +218,10 @@ fn keys(state: &State, dialog: &PlanDialog) -> StyledLine {
         PlanField::Keep | PlanField::Source | PlanField::Verify | PlanField::MoveLeader => {
             Some(left_right(state))
         }
-        PlanField::CompactFirst | PlanField::IgnoreProbe | PlanField::SnapshotFirst => Some("space"),
+        PlanField::Member(_)
+        | PlanField::CompactFirst
+        | PlanField::IgnoreProbe
+        | PlanField::SnapshotFirst => Some("space"),
         _ => None,
     };
     let keys = [
@@ -232,8 +239,9 @@ fn keys(state: &State, dialog: &PlanDialog) -> StyledLine {
 fn step_rows(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine> {
     let plan = &dialog.plan;
     let mut rows = match plan.request {
-        _ if plan.is_plain_defragmentation() => member_rows(state, dialog, columns),
-        PlanRequest::Defragment(_) | PlanRequest::RecoverNoSpace { .. } => {
+        // The options show the snapshot and the compaction.
+        PlanRequest::Defragment(_) => member_rows(state, dialog, columns),
+        PlanRequest::RecoverNoSpace { .. } => {
             fit_titles(recovery_plan::steps(&dialog.evidence.evidence, plan), columns)
         }
         // The sentence about the effect already describes the steps.
@@ -245,8 +253,9 @@ fn step_rows(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine
             fit_titles(steps.collect(), columns)
         }
     };
-    for text in &plan.skipped {
-        let line = if plan.steps.is_empty() {
+    let listed = dialog.selectable_members();
+    for text in plan.skipped.iter().filter(|text| !listed.iter().any(|m| text.is_about(&MemberKey::of(m)))) {
+        let line = if plan.steps.is_empty() && listed.is_empty() {
             spans![format!("nothing to do: {text}")]
         } else {
             muted(format!("skipped: {text}"))
@@ -261,31 +270,6 @@ fn fit_titles(steps: Vec<[StyledLine; 3]>, columns: u16) -> Vec<StyledLine> {
     let widest = |column: usize| steps.iter().map(|step| width(&step[column])).max().unwrap_or(0);
     let room = columns.saturating_sub(widest(0) + widest(2) + 4);
     align(steps.into_iter().map(|[number, title, result]| [number, fit_middle(title, room), result]))
-}
-
-/// Returns a row for each member: its number, name, db size before and after, and stall. A bar gets the rest.
-fn member_rows(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine> {
-    let evidence = &dialog.evidence.evidence;
-    let members =
-        PlanRow::list(dialog.plan.steps.iter().filter(|s| s.action.defragmented_member().is_some()));
-    let largest = members.iter().filter_map(|row| row.step.before).max().unwrap_or_default();
-    let rows = |bar_width| {
-        align(members.iter().filter_map(|row| {
-            let (step, after) = (row.step, row.expected_size());
-            let m = evidence.member(step.action.member()?)?;
-            let shares =
-                [after.or(step.before), step.before].map(|size| size.unwrap_or_default().share_of(largest));
-            Some([
-                muted(row.number.to_string()),
-                spans![name(state, m, MAX_NAME_WIDTH), role_suffix(m)],
-                spans![format!("{:>8}", value(step.before).to_string()), " → ", value(after)],
-                two_part_bar(shares, bar_width, member_style(state, m.id)),
-                spans![step.forecast.map(|forecast| forecast.to_string())],
-            ])
-        }))
-    };
-    let free = columns.saturating_sub(rows(0).iter().map(width).max().unwrap_or(0) + 2);
-    rows(if free < 6 { 0 } else { free.min(18) })
 }
 
 /// The options and text fields of a plan, a row each: label, value, and a hint.
@@ -358,7 +342,7 @@ fn option_row(state: &State, dialog: &PlanDialog, field: PlanField) -> Option<St
             let switch = format!("[{}] save one first   ", if dialog.has_snapshot { 'x' } else { ' ' });
             ("Snapshot", spans![styled(switch, style), muted(snapshot_hint(dialog))])
         }
-        (PlanField::Name, _) => return None,
+        (PlanField::Member(_) | PlanField::Name, _) => return None,
     };
     Some(spans![field_mark(is_selected), pad(label, LABEL_WIDTH), value])
 }

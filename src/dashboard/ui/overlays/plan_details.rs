@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use itertools::Itertools;
 
-use crate::advice::next_step::StepRow;
+use crate::advice::next_step::{Instruction, StepRow};
 use crate::dashboard::state::State;
+use crate::dashboard::state::keymap::id_of;
 use crate::dashboard::state::overlay::plan::PlanDialog;
 use crate::dashboard::ui::panes::operation::instructions::wrap_guide;
 use crate::dashboard::ui::style::Mark;
@@ -14,9 +15,9 @@ use crate::dashboard::ui::text::lines::{
     StyledLine, hang, marked, muted, sections, spans, styled, wrapped_rows,
 };
 use crate::dashboard::ui::text::names::render;
-use crate::model::sentence;
 use crate::model::text::printable;
 use crate::model::units::age;
+use crate::model::{ConnectionFlags, Part, Sentence, sentence};
 use crate::ops::plan::conditions::Refusal;
 use crate::ops::plan::rows::PlanRow;
 use crate::ops::plan::{CheckResult, PreflightCheck};
@@ -36,9 +37,13 @@ pub fn lines(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine
         let reason = if result == CheckResult::Warn { plan.confirm_reason.as_ref() } else { None };
         let messages = plan.checks.iter().filter(|c| c.result == result).map(PreflightCheck::message);
         for message in reason.map(Refusal::from).into_iter().chain(messages) {
-            let text = styled(render(state, &sentence!("{}", message.first_line())), mark.style());
+            let text = styled(render(state, &message.reason), mark.style());
             checks.extend(hang(spans!["  ", marked(mark, "")], text, columns));
-            checks.extend(message.step_rows().iter().flat_map(|step| wrap_step(step, columns)));
+            for (number, step) in (1..).zip(message.next.steps()) {
+                let (text, command) = step_with_key(state, step);
+                checks.extend(hang(muted(format!("    {number}. ")), render(state, &text), columns));
+                checks.extend(command.iter().flat_map(|command| wrap_step(command, columns)));
+            }
         }
     }
     let mut steps = Vec::new();
@@ -61,6 +66,16 @@ pub fn lines(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine
         ("ETCDCTL COMMANDS", commands.collect()),
         ("WHAT THE STEPS DO", meanings.collect()),
     ])
+}
+
+/// Returns the text of a step in a refusal, and its command unless a key does the same.
+pub(super) fn step_with_key(state: &State, step: &Instruction) -> (Sentence, Option<StepRow>) {
+    let Some(action) = &step.replaced_action else {
+        return (step.sentence(), step.command_row(&ConnectionFlags::unknown()));
+    };
+    // In the dialog, each letter goes to the name that confirms.
+    let [close, key] = ["esc".into(), state.keymap.first(id_of(action))].map(Part::Key);
+    (sentence!("press {}, then {}: {}", close, key, step.sentence()), None)
 }
 
 /// Wraps a row of a list of steps to `columns`.

@@ -1,4 +1,7 @@
-//! The charts of the screens: a line for each member, or an area for the whole cluster.
+//! The charts of the screens: of all members, of one member, or of the whole cluster.
+
+mod members;
+mod texts;
 
 use std::time::Duration;
 
@@ -6,23 +9,26 @@ use itertools::Itertools;
 use jiff::Timestamp;
 use ratatui::layout::Rect;
 
+use self::members::{MemberLine, MemberLines, member_ids};
+use self::texts::{captions, chart_title};
 use crate::dashboard::state::State;
-use crate::dashboard::ui::style::{MUTED, Mark, NEUTRAL, WARNING};
-use crate::dashboard::ui::surface::{Surface, text_columns, title};
-use crate::dashboard::ui::text::lines::{StyledLine, muted, spans, styled, width};
-use crate::dashboard::ui::text::names::{member_style, name_of};
+use crate::dashboard::ui::style::{MUTED, Mark, PLAIN, WARNING};
+use crate::dashboard::ui::surface::Surface;
+use crate::dashboard::ui::text::lines::{StyledLine, spans, styled};
+use crate::dashboard::ui::text::names::member_style;
 use crate::dashboard::ui::text::values::{
-    find_signal, highest, limit_name, limits_of, per_second, value, with_severity,
+    find_signal, highest, limit_name, limits_of, per_second, severity_color, value, with_severity,
 };
-use crate::dashboard::ui::widgets::chart::{Limit, TimeChart, axis_of};
+use crate::dashboard::ui::widgets::chart::{Limit, TimeChart, axis_of, has_braille};
 use crate::dashboard::ui::widgets::plot::{Series, Shape};
-use crate::dashboard::ui::widgets::time_axis::{PER_CELL, TimeAxis, Values, peak, peaks};
+use crate::dashboard::ui::widgets::time_axis::{TimeAxis, peak, peaks};
 use crate::diagnose::history::series::{average, within};
 use crate::diagnose::history::{Period, WHOLE_CLUSTER};
 use crate::diagnose::readings::Aggregate;
 use crate::diagnose::signals::thresholds::to_share;
 use crate::diagnose::signals::{Signal, names};
 use crate::diagnose::{SizeThreshold, Unit};
+use crate::model::cluster::quota_severity;
 use crate::model::units::time_between;
 use crate::model::{Bytes, MemberId, MemberView, Severity};
 use crate::ops::progress::OperationProgress;
@@ -34,70 +40,6 @@ const ROUND_TRIP_MAX_AGE: Duration = Duration::from_secs(40);
 const TIME_BEFORE: Duration = Duration::from_secs(60);
 /// The poll that has waited for a defragmentation gets its response up to this long after the engine.
 const POLL_DELAY: Duration = Duration::from_secs(1);
-/// A member stands out if its peak is this many times higher than the others at that time.
-const STANDS_OUT: f64 = 2.0;
-
-fn member_ids(state: &State, axis: &TimeAxis) -> Vec<MemberId> {
-    let ids = state.shown.evidence().members.iter().filter_map(|m| m.id).collect_vec();
-    // If no member has responded, Prometheus may know them.
-    if ids.is_empty() { axis.history.member_ids() } else { ids }
-}
-
-/// Returns a chart with a line for each member.
-fn of_members<'a>(
-    state: &State,
-    axis: TimeAxis<'a>,
-    unit: Unit,
-    values: impl Fn(MemberId) -> Values,
-) -> TimeChart<'a> {
-    let lines = member_ids(state, &axis).into_iter().map(|id| (id, values(id)));
-    let lines = lines.filter(|(_, values)| peak(values).is_some()).collect_vec();
-    let name = |id| match axis.history.past.as_ref().and_then(|past| past.name_of(id)) {
-        Some(name) if state.shown.evidence().member(id).is_none() => {
-            state.shown.evidence().label_of_name(name).into()
-        }
-        _ => name_of(state, id),
-    };
-    let max = lines.iter().filter_map(|(_, values)| peak(values)).reduce(f64::max);
-    let captions = captions(max.map(|max| unit.format(max)), standing_out(&lines).map(name));
-    let series =
-        lines.into_iter().map(|(id, values)| Series { values, member: Some(member_style(state, Some(id))) });
-    TimeChart { captions, ..TimeChart::new(axis, unit, series.collect(), Shape::Line) }
-}
-
-/// Returns the member with the highest peak, if no other member was near it at that time.
-fn standing_out(lines: &[(MemberId, Values)]) -> Option<MemberId> {
-    let max = lines.iter().filter_map(|(_, values)| peak(values)).reduce(f64::max)?;
-    let times = lines.iter().flat_map(|(_, values)| values.iter().positions(|value| *value >= Some(max)));
-    let times = times.collect_vec();
-    // The members are scraped one after the other, so the same event can be a cell apart.
-    let cell = usize::from(PER_CELL);
-    let is_near = |values: &Values| {
-        let mut around =
-            times.iter().flat_map(|x| values.iter().take(x + cell + 1).skip(x.saturating_sub(cell)));
-        around.any(|value| *value >= Some(max / STANDS_OUT))
-    };
-    let (id, _) = lines.iter().filter(|(_, values)| is_near(values)).exactly_one().ok()?;
-    if lines.len() > 1 { Some(*id) } else { None }
-}
-
-/// Returns texts about the highest value of a chart, the longest first.
-fn captions(max: Option<String>, member: Option<StyledLine>) -> Vec<StyledLine> {
-    let Some(max) = max else { return vec![spans!["no values"]] };
-    let with_member =
-        member.map(|name| [spans!["max ", &max, " on ", name.clone()], spans![&max, " on ", name]]);
-    with_member.into_iter().flatten().chain([spans!["max ", &max], spans![&max]]).collect()
-}
-
-fn chart_title(axis: &TimeAxis, area: Rect, name: &str, mut now: StyledLine) -> StyledLine {
-    // A value without a mark ends with two spaces.
-    if let Some(last) = now.spans.last_mut() {
-        last.content = last.content.trim_end().to_owned().into();
-    }
-    let short = title(name, now);
-    let long = spans![short.clone(), axis.cursor_column().map(|_| muted(" at the cursor"))];
-    if width(&long) <= text_columns(area) { long } else { short }
-}
 
 /// A name such as `gRPC` stays as it is.
 fn capitalized(mut text: String) -> String {
@@ -126,13 +68,29 @@ pub fn draw_signal(state: &State, area: Rect, surface: &mut Surface, signal: &Si
     let step = if signal.name == names::ROUND_TRIP { ROUND_TRIP_MAX_AGE } else { SCRAPE_INTERVAL };
     // A scrape that comes one poll later than usual leaves no gap.
     let max_age = |id| step.max(axis.history.scrape_interval(id)) + state.shown.interval * 2;
-    let mut chart = of_members(state, axis, signal.unit, |id| axis.values(id, signal.name, max_age(id)));
-    let readings = state.shown.diagnosis.signals().iter().filter(|r| r.signal.name == signal.name);
-    if chart.series.is_empty() && readings.clone().any(|r| r.value(Aggregate::Now).is_some()) {
+    let lines = member_ids(state, &axis).into_iter().map(|id| {
+        let reading = state.shown.evidence().member(id).and_then(|m| state.shown.reading(m, signal.name));
+        let now =
+            reading.and_then(|r| Some((r.value(Aggregate::Now)?.0.number, highest([r], Aggregate::Now))));
+        MemberLine { id, values: axis.values(id, signal.name, max_age(id)), now }
+    });
+    let lines = lines.collect_vec();
+    let is_new =
+        lines.iter().all(|line| peak(&line.values).is_none()) && lines.iter().any(|line| line.now.is_some());
+    let color_of = &|number| severity_color(signal, number);
+    let lines = MemberLines {
+        axis,
+        name: &name,
+        unit: signal.unit,
+        lines,
+        followed: state.followed_member(),
+        color_of,
+    };
+    let mut chart = TimeChart { limits: limits(signal), ..lines.chart(state, area) };
+    if is_new {
         chart.notes.push("no values yet".into());
     }
-    let title = chart_title(&axis, area, &name, highest(readings, Aggregate::Now));
-    TimeChart { title, limits: limits(signal), ..chart }.draw(state, area, surface);
+    chart.draw(state, area, surface);
 }
 
 /// A chart of one signal of one member.
@@ -151,12 +109,8 @@ pub fn draw_member(state: &State, area: Rect, surface: &mut Surface, m: &MemberV
     let axis = axis_of(state, area);
     let values = m.id.map_or_default(|id| axis.values(id, signal, max_age));
     let captions = captions(peak(&values).map(|max| unit.format(max)), None);
-    let chart = TimeChart::new(
-        axis,
-        unit,
-        vec![Series { values, member: Some(member_style(state, m.id)) }],
-        Shape::Area,
-    );
+    let chart =
+        TimeChart::new(axis, unit, vec![Series { values, shape: Shape::Area }], member_style(state, m.id));
     let limits = find_signal(signal).map_or_default(limits);
     TimeChart { title, min_top, capacity: Some(min_top), limits, captions, ..chart }
         .draw(state, area, surface);
@@ -183,7 +137,7 @@ pub fn draw_writes(state: &State, area: Rect, surface: &mut Surface, start: Opti
         title: chart_title(&axis, area, "Writes", now.unwrap_or_else(|| value(None::<&str>))),
         captions: captions(peak(&values).map(|rate| per_second(rate) + "/s"), None),
         notes: Vec::from_iter(before.map(|rate| format!("{}/s before", per_second(rate)).into())),
-        ..TimeChart::new(axis, signal.unit, vec![Series { values, member: None }], Shape::Area)
+        ..TimeChart::new(axis, signal.unit, vec![Series { values, shape: Shape::Line }], PLAIN)
     };
     chart.draw(state, area, surface);
 }
@@ -201,54 +155,63 @@ fn rate_before(axis: &TimeAxis, start: Timestamp) -> Option<f64> {
     average(periods.iter().take_while(|period| period.to <= start))
 }
 
-/// Draws the db size of each member, and the size in use of `selected`, or else the highest one.
+/// Draws the size in use and the reclaimable size of `followed`, and the db size of the others.
 /// Without a threshold, the quota is the limit.
 pub fn draw_db_size(
     state: &State,
     area: Rect,
     surface: &mut Surface,
-    selected: Option<&MemberView>,
+    followed: Option<MemberId>,
     threshold: SizeThreshold,
 ) {
     let axis = axis_of(state, area);
     let max_age = max_poll_age(state);
-    let mut chart = of_members(state, axis, Unit::Bytes, |id| axis.values(id, names::DB_SIZE, max_age));
-    let mut ids = member_ids(state, &axis);
-    if let Some(id) = selected.and_then(|m| m.id) {
-        chart.notes = vec![spans!["now on ", name_of(state, id)], name_of(state, id)];
-        ids = vec![id];
-    }
-    let values = peaks(ids.iter().map(|id| axis.values(*id, names::IN_USE, max_age)));
-    chart.series.push(Series { values, member: None });
-
-    let members = &state.shown.evidence().members;
-    let shown = selected.or_else(|| members.iter().max_by_key(|m| (m.state.is_responding(), m.db_size())));
+    let evidence = state.shown.evidence();
+    let largest = evidence.members.iter().max_by_key(|m| (m.state.is_responding(), m.db_size()));
+    let shown = followed.and_then(|id| evidence.member(id)).or(largest);
     let quota = shown.and_then(|m| m.quota().bytes());
+    let color_of = &|size| Some(Mark::from(quota_severity(size / quota?.as_f64())?).color());
+    let lines = member_ids(state, &axis).into_iter().map(|id| {
+        let size = evidence.responding().find(|m| m.id == Some(id)).and_then(MemberView::db_size);
+        let now = size
+            .map(|size| (size.as_f64(), styled(size.to_string(), color_of(size.as_f64()).unwrap_or(PLAIN))));
+        MemberLine { id, values: axis.values(id, names::DB_SIZE, max_age), now }
+    });
+    let lines =
+        MemberLines { axis, name: "DB size", unit: Unit::Bytes, lines: lines.collect(), followed, color_of };
+    let own = lines.own_line(state).map(|line| line.id);
+    let ids = own.map_or_else(|| member_ids(state, &axis), |id| vec![id]);
+    let mut chart = lines.chart(state, area);
+    let in_use = peaks(ids.iter().map(|id| axis.values(*id, names::IN_USE, max_age)));
+    // If the size in use is unknown, nothing may look reclaimable.
+    if peak(&in_use).is_some() {
+        chart.series[0].shape = Shape::ThinArea;
+        chart.series.push(Series { values: in_use, shape: Shape::Area });
+        let [thick, thin] =
+            [Shape::Area, Shape::ThinArea].map(|shape| styled(shape.symbol(has_braille(state)), chart.style));
+        let members = evidence.responding().filter(|m| m.id.is_some_and(|id| ids.contains(&id)));
+        let size = members.filter_map(MemberView::in_use).max().map_or_default(|size| format!(" {size}"));
+        let reclaimable = spans!["  ", thin, " reclaimable"];
+        chart.notes = vec![
+            spans![thick.clone(), &size, " in use", reclaimable.clone()],
+            spans![thick.clone(), " in use", reclaimable],
+            spans![thick.clone(), &size, " in use"],
+            spans![thick, " in use"],
+        ];
+    }
+    chart.limits.extend(size_limit(shown, threshold));
+    chart.capacity = quota.map(Bytes::as_f64);
+    chart.draw(state, area, surface);
+}
+
+fn size_limit(m: Option<&MemberView>, threshold: SizeThreshold) -> Option<Limit> {
+    let quota = m?.quota().bytes();
     let (whole, percent, name) = match threshold {
         SizeThreshold::PercentOfQuota(percent @ ..100) => (quota, percent, format!("{percent}% of quota")),
-        SizeThreshold::PercentOfDbSize(percent) => {
-            (shown.and_then(MemberView::db_size), percent, format!("{percent}% of db"))
-        }
+        SizeThreshold::PercentOfDbSize(percent) => (m?.db_size(), percent, format!("{percent}% of db")),
         _ => (quota, 100, "quota".into()),
     };
-    chart.limits.extend(whole.map(|whole| Limit {
-        value: whole.as_f64() * to_share(percent),
-        name,
-        style: WARNING,
-    }));
-    chart.capacity = quota.map(Bytes::as_f64);
-
-    let current = state
-        .shown
-        .evidence()
-        .responding()
-        .filter(|m| selected.is_none_or(|only| only.id == m.id))
-        .collect_vec();
-    let [size, in_use] =
-        [MemberView::db_size, MemberView::in_use].map(|of| current.iter().copied().filter_map(of).max());
-    let in_use = in_use.filter(|_| area.width >= 50).map(|size| styled(format!(", {size} in use"), NEUTRAL));
-    chart.title = chart_title(&axis, area, "DB size", spans![value(size), in_use]);
-    chart.draw(state, area, surface);
+    Some(Limit { value: whole?.as_f64() * to_share(percent), name, style: WARNING })
 }
 
 /// Draws the response times of the members while they were not being defragmented.
@@ -260,7 +223,7 @@ pub fn draw_latency_of_others(
 ) {
     let Some(signal) = find_signal(names::RESPONSE_TIME) else { return };
     let axis = axis_of(state, area);
-    let chart = of_members(state, axis, signal.unit, |id| {
+    let lines = member_ids(state, &axis).into_iter().map(|id| {
         let stall = progress.stall_of(id);
         let is_stalled = |period: &Period| {
             stall.is_some_and(|[from, to]| from <= period.to && time_between(to, period.from) <= POLL_DELAY)
@@ -268,12 +231,17 @@ pub fn draw_latency_of_others(
         // An earlier defragmentation would look like an effect of this operation.
         let periods = axis.history.periods(id, signal.name).iter();
         let periods = periods.filter(|period| period.from >= progress.started_at && !is_stalled(period));
-        axis.sample_values(periods, state.shown.interval * 2)
+        let values = axis.sample_values(periods, state.shown.interval * 2);
+        let now =
+            axis.on_screen(&values).map(|now| (now, with_severity(signal, now, signal.unit.format(now))));
+        MemberLine { id, values, now }
     });
-    let now = chart.series.iter().filter_map(|series| axis.on_screen(&series.values)).reduce(f64::max);
-    let now =
-        now.map_or_else(|| value(None::<&str>), |now| with_severity(signal, now, signal.unit.format(now)));
+    let lines = lines.collect_vec();
+    // The member that stalls has no value now.
+    let followed =
+        state.followed_member().filter(|id| lines.iter().any(|line| line.id == *id && line.now.is_some()));
     let name = if area.width < 50 { "Latency of the others" } else { "Latency of the other members" };
-    let title = chart_title(&axis, area, name, now);
-    TimeChart { title, limits: limits(signal), ..chart }.draw(state, area, surface);
+    let color_of = &|number| severity_color(signal, number);
+    let lines = MemberLines { axis, name, unit: signal.unit, lines, followed, color_of };
+    TimeChart { limits: limits(signal), ..lines.chart(state, area) }.draw(state, area, surface);
 }

@@ -21,8 +21,8 @@ use crate::model::{EventKind, Order};
 use crate::model::{Part, Sentence, Severity};
 
 /// Returns the findings that can get a row, in their order: lasting ones first.
-/// A problem that comes back has one row. Advice that can wait fills only an empty pane.
-fn listed(state: &State) -> Vec<&Finding> {
+/// A problem that comes back has one row. Advice that can wait fills only an empty pane of several `rows`.
+fn listed(state: &State, rows: u16) -> Vec<&Finding> {
     let mut findings = Vec::from_iter(state.shown.findings());
     findings.retain(|f| !f.can_wait && (f.is_problem() || !f.is_alternative()));
     if state.shown.evidence().outage().is_some() {
@@ -38,7 +38,7 @@ fn listed(state: &State) -> Vec<&Finding> {
             findings.push(ended);
         }
     }
-    if findings.is_empty() {
+    if findings.is_empty() && rows > 1 {
         return state.shown.findings().iter().filter(|f| f.can_wait).collect();
     }
     findings.order_by_key(|f| !f.is_problem() && !f.life.is_lasting());
@@ -104,9 +104,11 @@ pub fn draw_findings(state: &State, area: Rect, surface: &mut Surface) {
         all => Some(hint(&key, format!("all {all}"))),
     };
     let inner = surface.pane(area, bold("Findings"), note);
-    let mut findings = listed(state);
+    let mut findings = listed(state, inner.height);
     if findings.is_empty() {
-        return surface.line(inner, muted("none"));
+        let notes = state.shown.findings().len();
+        let text = if notes == 0 { "none".into() } else { format!("no problem, {}", count(notes, "note")) };
+        return surface.line(inner, muted(text));
     }
     // The finding of the header is not repeated in place of another current problem.
     let hidden = findings.get(usize::from(inner.height));

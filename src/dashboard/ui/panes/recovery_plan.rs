@@ -2,6 +2,7 @@
 
 use ratatui::layout::Rect;
 
+use crate::advice::next_step::{Action, Basis};
 use crate::dashboard::state::{ActionId, Screen, State};
 use crate::dashboard::ui::style::Mark;
 use crate::dashboard::ui::surface::Surface;
@@ -18,12 +19,17 @@ use crate::ops::plan::{CheckResult, StepAction};
 /// A longer list of members would push out the results.
 const MAX_NAMES_WIDTH: usize = 20;
 
+/// Returns `None` if the user must first make room, because live keys fill the db.
 pub fn shown_plan(state: &State) -> Option<&Plan> {
     let operations = &state.shown.operations;
     if operations.running().is_some() {
         return None;
     }
     let plan = operations.follow_up.recovery_plan.as_deref()?;
+    let mut steps = state.shown.findings().iter().flat_map(|finding| finding.next.steps());
+    if steps.any(|step| step.action() == Some(&Action::Recover) && step.basis == Basis::Conditional) {
+        return None;
+    }
     // A worse problem has the first step then.
     let is_first =
         state.shown.findings().first().is_some_and(|f| f.kind == FindingKind::Alarm(AlarmKind::NoSpace));
@@ -42,7 +48,10 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface, plan: &Plan) {
         }
     }
     surface.lines(inner, lines);
-    if let Some(keys) = possible_key(state, ActionId::Show(Screen::Keys)) {
+    // With an estimate, the finding says what fills the db.
+    if state.shown.keys.growth.estimate.is_none()
+        && let Some(keys) = possible_key(state, ActionId::Show(Screen::Keys))
+    {
         surface.caption(
             area,
             spans!["If live keys fill the db, press ", key(keys), " to find and delete them first."],

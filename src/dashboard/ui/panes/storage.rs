@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use itertools::{AllEqualValueError, Itertools};
+use ratatui::style::Style;
 
 use super::members::MemberColumn;
 use super::operation::steps;
@@ -10,21 +11,23 @@ use crate::dashboard::state::State;
 use crate::dashboard::state::list::SortColumn;
 use crate::dashboard::state::queries::operation_progress::shown_defragmentations;
 use crate::dashboard::ui::style::{MUTED, Mark, OK};
-use crate::dashboard::ui::text::lines::{StyledLine, first_fitting, spans, styled, width};
+use crate::dashboard::ui::text::lines::{StyledLine, first_fitting, join, muted, spans, styled, width};
 use crate::dashboard::ui::text::names::{is_defragmenting, member_style};
 use crate::dashboard::ui::text::values::{quota_mark, quota_share, value};
 use crate::dashboard::ui::widgets::bar::{cells, gauge, legend, repeat, two_part_bar};
 use crate::dashboard::ui::widgets::scale::{short_size_label, tick_label, top_of_scale};
 use crate::dashboard::ui::widgets::table::{Column, Priority};
 use crate::diagnose::Unit;
+use crate::model::cluster::quota_severity;
 use crate::model::units::{latency, round_bytes, span};
-use crate::model::{Bytes, MemberStatus, MemberView, Quota};
+use crate::model::{Bytes, MemberKey, MemberStatus, MemberView, Quota};
 use crate::ops::journal::operation::StepState;
 use crate::ops::outcome::StepOutcome;
 use crate::ops::progress::StepProgress;
 
 /// The width of `>999%`.
 const SHARE_WIDTH: u16 = 5;
+const QUOTA_MARK: &str = "┃";
 /// With a smaller scale, an empty cluster would look full.
 const MIN_SCALE: Bytes = Bytes(64 << 20);
 
@@ -54,9 +57,35 @@ pub fn size_scale(state: &State) -> Bytes {
     Bytes::from_f64(top_of_scale(wanted.as_f64(), quota.map(Bytes::as_f64), Unit::Bytes))
 }
 
-/// Returns the labels above the size bars: both ends, and the middle if there is room.
-fn scale_labels(scale: Bytes, columns: u16) -> StyledLine {
+/// Returns the cell in which a bar with the size of the quota ends, if the scale has it.
+fn quota_cell(quota: Option<Bytes>, scale: Bytes, columns: u16) -> Option<u16> {
+    let quota = quota.filter(|quota| *quota <= scale)?;
+    cells(quota.share_of(scale), columns).checked_sub(1)
+}
+
+/// Replaces the cell of the quota in a bar.
+fn with_quota_mark(bar: &StyledLine, cell: u16, style: Style) -> StyledLine {
+    let symbols =
+        bar.spans.iter().flat_map(|span| span.content.chars().map(|c| styled(c.to_string(), span.style)));
+    let mut symbols = symbols.collect_vec();
+    symbols.resize(symbols.len().max(usize::from(cell) + 1), " ".into());
+    symbols[usize::from(cell)] = styled(QUOTA_MARK, style);
+    join(symbols, "")
+}
+
+/// Returns the labels above the size bars: both ends, and the quota or the middle if there is room.
+fn scale_labels(scale: Bytes, quota: Option<Bytes>, columns: u16) -> StyledLine {
     let [middle, top] = [0.5, 1.0].map(|share| tick_label(scale.as_f64() * share, Unit::Bytes));
+    if let Some(cell) = quota_cell(quota, scale, columns).filter(|cell| *cell >= 4) {
+        let size = quota.map_or_default(|quota| tick_label(quota.as_f64(), Unit::Bytes));
+        let end = usize::from(cell) + 1;
+        let start = first_fitting(
+            [format!("0{:>1$}", format!(" quota {size}"), end - 1), format!("{:>end$}", "quota")],
+            cell + 1,
+        );
+        let rest = usize::from(columns) - end;
+        return if rest > top.len() { spans![start, format!("{top:>rest$}")] } else { start };
+    }
     let columns = usize::from(columns);
     let (left, right) = (columns / 2, columns - columns / 2);
     // A label ends above the cell in which a bar of its size ends.
@@ -82,13 +111,19 @@ pub fn bar_column(state: &State, min_width: u16) -> MemberColumn<'_> {
         let before =
             step.filter(|(_, step)| step.state != StepState::Pending).and_then(|(_, step)| step.before);
         let reclaimed = cells(before.unwrap_or(size).share_of(scale), columns).saturating_sub(width(&bar));
-        spans![bar, repeat("╌", reclaimed, OK)]
+        let bar = spans![bar, repeat("╌", reclaimed, OK)];
+        let Some(quota) = m.quota().bytes() else { return bar };
+        let Some(cell) = quota_cell(Some(quota), scale, columns) else { return bar };
+        let severity = quota_severity(size.share_of(quota)).filter(|_| is_current);
+        with_quota_mark(&bar, cell, severity.map_or(MUTED, |severity| Mark::from(severity).color()))
     };
     let column = Column::sized("", Priority::Essential, min_width..=min_width, bar).grow_to(u16::MAX);
     if state.shown.largest_db == Bytes(0) {
         return column;
     }
-    column.with_scale(move |columns| scale_labels(scale, columns))
+    let quota =
+        state.shown.evidence().members.iter().filter_map(|m| m.quota().bytes()).all_equal_value().ok();
+    column.with_scale(move |columns| scale_labels(scale, quota, columns))
 }
 
 pub fn size_columns<'a>() -> [MemberColumn<'a>; 3] {
@@ -106,7 +141,10 @@ pub fn size_columns<'a>() -> [MemberColumn<'a>; 3] {
 pub fn last_column(state: &State, priority: Priority, columns: u16) -> MemberColumn<'_> {
     if let Some(progress) = shown_defragmentations(state) {
         let cell = move |m: &MemberView, columns| {
-            let Some((number, step)) = progress.defragmentation_of(m.id) else { return spans![""] };
+            let Some((number, step)) = progress.defragmentation_of(m.id) else {
+                let texts = if is_skipped(state, m) { ["    skipped", "skipped"] } else { [""; 2] };
+                return muted(first_fitting(texts, columns));
+            };
             let (mark, texts) = describe_step(step, progress.is_running);
             let start = format!("{number} {}", mark.symbol());
             let texts = texts.into_iter().map(|text| format!("{start} {text}")).chain([start.clone()]);
@@ -134,6 +172,11 @@ pub fn last_column(state: &State, priority: Priority, columns: u16) -> MemberCol
     Column::sized(title, priority, columns..=columns, cell).sort_by(SortColumn::Quota)
 }
 
+fn is_skipped(state: &State, m: &MemberView) -> bool {
+    let Some(operation) = state.shown.operations.on_screen(state.screen) else { return false };
+    operation.plan.skipped.iter().any(|line| line.is_about(&MemberKey::of(m)))
+}
+
 /// Returns the mark of a step, and texts about it with the longest first.
 fn describe_step(step: &StepProgress, is_running: bool) -> (Mark, Vec<String>) {
     let estimate = step.estimate.map(|time| span(time.max(Duration::from_secs(1))));
@@ -144,6 +187,7 @@ fn describe_step(step: &StepProgress, is_running: bool) -> (Mark, Vec<String>) {
         StepState::Running(_) => (Mark::Running, "now"),
         StepState::Settling(..) => (Mark::Running, "catching up"),
         StepState::Ended(outcome @ StepOutcome::Skipped(_), _) => (steps::mark(outcome), "not done"),
+        StepState::Ended(outcome @ StepOutcome::NotNeeded(_), _) => (steps::mark(outcome), "skipped"),
         StepState::Ended(outcome @ StepOutcome::Unknown(_), _) => (steps::mark(outcome), "unknown"),
         StepState::Ended(outcome, _) => (steps::mark(outcome), outcome.describe().0),
     };

@@ -37,7 +37,7 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
         let pages = members::pages_table(state, area);
         let [list, chart] = stack(state, area, [pages.height(), MIN_CHART_ROWS], 1);
         pages.draw(state, list, surface);
-        return draw_db_size(state, chart, surface, state.members().selected(), threshold);
+        return draw_db_size(state, chart, surface, state.members().selected().and_then(|m| m.id), threshold);
     }
     if state.scroll > 0 && state.has_lease_pages() {
         return leases::draw_page(state, area, surface);
@@ -166,7 +166,7 @@ fn draw_cluster(state: &State, area: Rect, surface: &mut Surface) {
     revisions::draw(state, revisions, surface);
     log.draw(state, log_area, surface);
     pages.draw(state, page_area, surface);
-    draw_db_size(state, chart, surface, state.members().selected(), SizeThreshold::None);
+    draw_db_size(state, chart, surface, state.members().selected().and_then(|m| m.id), SizeThreshold::None);
     leases::draw(state, leases, surface);
 }
 

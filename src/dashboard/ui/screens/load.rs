@@ -1,11 +1,14 @@
 //! Screen 3: clients, writes by prefix, calls and slow requests, each with the busiest first.
 
+mod client;
+
 use std::cmp::Reverse;
 
 use itertools::Itertools;
 use ratatui::layout::Constraint::Fill;
 use ratatui::layout::Rect;
 
+use crate::dashboard::state::dashboard_state::DetailsPage;
 use crate::dashboard::state::list::LoadList;
 use crate::dashboard::state::list::SortColumn::Client;
 use crate::dashboard::state::observation::keys::KeyQuery;
@@ -40,6 +43,9 @@ type PrefixRow<'a> = &'a (KeyGroup, WriteCounts);
 type CallRow<'a> = (&'a str, Vec<&'a Reading>);
 
 pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
+    if let Some(DetailsPage::Client(opened)) = &state.details {
+        return client::draw(state, area, surface, opened);
+    }
     let evidence = state.shown.evidence();
     let is_wide = area.width >= WIDE && state.lists.enlarged.is_none();
     let [left, right] = if is_wide { beside(state, area, [Fill(1); 2]) } else { [area; 2] };
@@ -200,15 +206,10 @@ fn writes<'a>(
         Column::right("BYTES/S", Priority::VeryHigh, |(_, counts): &PrefixRow| {
             report.byte_rate(counts).to_string()
         }),
+        Column::left("WRITER", Priority::Essential, |(_, counts): &PrefixRow| counts.describe_writers())
+            .cut_end(14),
         Column::left("TOP KEY", Priority::Medium, top_key).cut_middle(16),
     ];
-    if rows.iter().any(|(_, counts)| counts.describe_writers().is_some()) {
-        table.columns.insert(
-            4,
-            Column::left("WRITER", Priority::Essential, |(_, counts): &PrefixRow| counts.describe_writers())
-                .cut_end(14),
-        );
-    }
     table
 }
 

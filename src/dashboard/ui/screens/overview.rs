@@ -1,5 +1,6 @@
 //! Screen 1: members, storage, Raft, alarms, charts, findings and events.
 //! The grid depends only on the size of the screen and on the number of members.
+//! In an outage, findings and events also get the place of the lowest charts.
 
 use ratatui::layout::Constraint::{Fill, Length};
 use ratatui::layout::Rect;
@@ -98,6 +99,25 @@ impl Grid {
         grid
     }
 
+    /// Events take the place of the lowest charts, and Findings that of Events.
+    fn enlarge_lists(&mut self) {
+        let lower = std::mem::take(&mut self.charts[1]);
+        if lower.is_empty() {
+            return;
+        }
+        let events = std::mem::replace(&mut self.events, lower);
+        if events.is_empty() {
+            return;
+        }
+        if events.x < self.findings.x {
+            // On a narrow screen, Findings stands beside Alarms and above Events.
+            self.alarms = self.alarms.union(self.findings);
+            self.findings = events;
+        } else {
+            self.findings = self.findings.union(events);
+        }
+    }
+
     /// Returns the pane that shows a finding best. `chart` is the chart of its signal, or empty.
     fn pane_of(&self, finding: &Finding, chart: Rect) -> Rect {
         if matches!(finding.kind, FindingKind::Alarm(_)) {
@@ -144,7 +164,18 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     if no_cluster::is_shown(state) {
         return no_cluster::draw(state, area, surface);
     }
-    let grid = Grid::new(state, area);
+    let mut grid = Grid::new(state, area);
+    let own = state.shown.operations.on_screen(state.screen);
+    // An operation needs that place for its steps and its result.
+    if own.is_none()
+        && state
+            .shown
+            .findings()
+            .iter()
+            .any(|f| f.life.is_lasting() && f.parts().iter().any(Finding::is_outage))
+    {
+        grid.enlarge_lists();
+    }
     if grid.storage.is_empty() {
         draw_members_with_sizes(state, grid.members, surface);
     } else {
@@ -154,7 +185,6 @@ pub fn draw(state: &State, area: Rect, surface: &mut Surface) {
     draw_raft(state, grid.raft, surface);
     draw_alarms(state, grid.alarms, surface);
     findings::draw_findings(state, grid.findings, surface);
-    let own = state.shown.operations.on_screen(state.screen);
     match own.filter(|operation| operation.is_running() || explained_finding(state).is_none()) {
         Some(operation) => operation::draw_log(state, grid.events, surface, operation),
         None => findings::draw_events(state, grid.events, surface),
@@ -310,7 +340,9 @@ fn draw_chart_rows(
     for (name, area) in signals.iter().zip(&areas).filter(|(_, area)| !area.is_empty()) {
         match (*name, progress) {
             (names::WRITES, _) => charts::draw_writes(state, *area, surface, progress.map(|p| p.started_at)),
-            (names::DB_SIZE, _) => charts::draw_db_size(state, *area, surface, None, SizeThreshold::None),
+            (names::DB_SIZE, _) => {
+                charts::draw_db_size(state, *area, surface, state.followed_member(), SizeThreshold::None);
+            }
             (names::RESPONSE_TIME, Some(progress)) => {
                 charts::draw_latency_of_others(state, *area, surface, progress);
             }

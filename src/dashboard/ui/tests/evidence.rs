@@ -11,7 +11,7 @@ use crate::dashboard::state::Screen;
 use crate::dashboard::state::list::SortColumn;
 use crate::dashboard::ui::panes::no_cluster;
 use crate::diagnose::{Pane, SizeThreshold};
-use crate::model::host::clients::{ClientLoad, ClientName, ClientOrder};
+use crate::model::host::clients::{ClientDetails, ClientLoad, ClientName, ClientOrder};
 use crate::model::log::entry::{RequestKind, SlowRequests};
 use crate::model::member::MemberLog;
 use crate::model::metrics::{GrpcMethod, MethodStats};
@@ -57,6 +57,7 @@ pub(super) fn add_load(evidence: &mut ClusterEvidence) {
         writes: Some(Bytes(writes)),
         total: Bytes(reads * seconds),
         unsent: Bytes(0),
+        details: ClientDetails::default(),
     });
     evidence.of_mut(0).clients = Some(Arc::new(Ok(loads.into())));
     evidence.of_mut(0).log = Some(Arc::new(Ok(sample_log(evidence.at))));

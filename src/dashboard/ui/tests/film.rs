@@ -11,7 +11,7 @@ use ratatui::style::Style;
 use super::latency::took;
 use super::*;
 use crate::dashboard::state::frame::ClickTarget;
-use crate::dashboard::ui::style::{MEMBERS, NEUTRAL};
+use crate::dashboard::ui::style::{MEMBERS, PLAIN};
 use crate::dashboard::ui::theme;
 use crate::diagnose::signals::names;
 use crate::model::metrics::Histogram;
@@ -160,7 +160,7 @@ fn top_dot(cell: &Cell) -> Option<u16> {
     (0..).zip([0xc0, 0x24, 0x12, 0x09]).filter(|(_, row)| bits & row != 0).map(|(dot, _)| dot).last()
 }
 
-/// The highest cell of the lines in one column.
+/// The highest cell of the line in one column.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Tip {
     /// From the bottom, as `dot` is.
@@ -181,6 +181,8 @@ struct DrawnChart {
     labels: Vec<(u16, f64)>,
     /// The last one is the value of now.
     tips: Vec<Option<Tip>>,
+    /// The rows of each column that have a dot of any colour.
+    drawn_rows: Vec<Vec<u16>>,
     /// The seconds that each column covers.
     seconds: Vec<Range<usize>>,
 }
@@ -223,6 +225,9 @@ impl DrawnChart {
             rows: plot.height,
             labels: (0..plot.height).filter_map(label).collect(),
             tips: (plot.x..=plot.right()).map(tip).collect(),
+            drawn_rows: (plot.x..=plot.right())
+                .map(|x| (0..plot.height).filter(|row| top_dot(&buffer[(x, y_of(*row))]).is_some()).collect())
+                .collect(),
             seconds: past.chain(std::iter::once(now..now + 1)).collect(),
         })
     }
@@ -237,41 +242,50 @@ impl DrawnChart {
         share * f64::from(4 * self.rows - 4) - 0.51..=share * f64::from(4 * self.rows - 1) + 0.51
     }
 
-    /// The tables of the past never change. So a column that agrees with them keeps its value and its colour.
-    fn check_column(&self, tip: Option<Tip>, row: Row, colors: &[Color]) -> Result<(), &'static str> {
-        let Some(value) = highest(row) else { return Ok(()) };
-        let tip = tip.ok_or("a known value is a gap")?;
-        ensure(value <= self.top() * 1.000_001, "a value is above the scale")?;
+    /// Returns the member whose colour the line has.
+    fn member(&self, colors: &[Color]) -> Option<usize> {
+        let tip = self.tips.iter().flatten().next()?;
+        colors[..3].iter().position(|color| *color == tip.color)
+    }
+
+    fn check_column(&self, x: usize, row: Row, member: Option<usize>) -> Result<(), &'static str> {
+        let Some(peak) = highest(row) else { return Ok(()) };
+        ensure(peak <= self.top() * 1.000_001, "a value is above the scale")?;
+        let dots = self.dots_of(peak);
+        let has_peak =
+            |row: &u16| f64::from(4 * row) <= *dots.end() && f64::from(4 * row + 3) >= *dots.start();
+        ensure(self.drawn_rows[x].iter().any(has_peak), "the highest value is not drawn")?;
+        let Some(value) = member.map_or(Some(peak), |member| row[member]) else { return Ok(()) };
+        let tip = self.tips[x].ok_or("a known value is a gap")?;
         ensure(self.dots_of(value).contains(&tip.dot.into()), "the line is not at its value")?;
         for &(label_row, label) in &self.labels {
             let is_right = if value >= label { tip.row >= label_row } else { tip.row <= label_row };
             ensure(is_right, "the line is on the wrong side of a label")?;
         }
-        let lowest_dot = f64::from(4 * tip.row);
-        let dots = row.map(|value| value.map(|value| self.dots_of(value)));
-        let maybe_there = dots.iter().positions(|dots| dots.as_ref().is_some_and(|d| *d.end() >= lowest_dot));
-        let is_shared = row.iter().filter(|other| **other == Some(value)).count() > 1;
-        if is_shared || self.signal == names::WRITES {
-            return ensure(tip.color == colors[3], "a shared cell has the colour of a member");
-        }
-        match maybe_there.exactly_one() {
-            Ok(member) => ensure(tip.color == colors[member], "a member that is alone lacks its colour"),
-            Err(_) => Ok(()),
-        }
+        Ok(())
     }
 
     fn check(&self, table: &[Row], colors: &[Color]) -> Result<(), String> {
         let ends = [self.labels.first(), self.labels.last()].map(|label| label.map(|(row, _)| *row));
         ensure(ends == [Some(0), Some(self.rows - 1)] && self.labels[0].1 == 0.0, "an end has no label")?;
         let columns = self.seconds.iter().map(|seconds| peaks(&table[seconds.clone()])).collect_vec();
-        for (x, (tip, row)) in self.tips.iter().zip(&columns).enumerate() {
-            self.check_column(*tip, *row, colors).map_err(|error| format!("{error}: column {x}, {row:?}"))?;
+        ensure(self.tips.iter().flatten().map(|tip| tip.color).all_equal(), "the line has several colours")?;
+        let member = self.member(colors);
+        for (x, row) in columns.iter().enumerate() {
+            self.check_column(x, *row, member).map_err(|error| format!("{error}: column {x}, {row:?}"))?;
         }
-        let now = highest(table[table.len() - 1]);
+        let last = table[table.len() - 1];
+        let title = self.title.trim_start();
+        let (name, value) = if title.starts_with('m') { title.split_at(2) } else { ("", title) };
+        let named = (0..3).find(|i| name == format!("m{}", i + 1));
+        let now = named.map_or(highest(last), |named| last[named]);
+        // A narrow title has only the member that is above a limit.
         ensure(
-            now.is_none() || is_rounded(number(&self.title), now),
-            "the title is not the end of the line",
+            member.is_none() || named == member || now == highest(last),
+            "the title names another member",
         )?;
+        let value = number(value.split(", ").next().unwrap());
+        ensure(now.is_none() || is_rounded(value, now), "the title is not the end of the line")?;
         let all = peaks(&columns);
         if let Some((_, name)) = self.caption.split_once(" on ") {
             let owners = all.iter().positions(|peak| *peak == highest(all)).map(|i| format!("m{}", i + 1));
@@ -298,16 +312,19 @@ fn read_charts(s: &mut State, (width, height): (u16, u16), now: u32, colors: &[C
 
 #[test]
 fn charts_agree_with_the_tables_for_twenty_minutes() {
-    let colors = [MEMBERS[0], MEMBERS[1], MEMBERS[2], NEUTRAL].map(color);
+    let colors = [MEMBERS[0], MEMBERS[1], MEMBERS[2], PLAIN].map(color);
     let mut s = state(&[]);
     let mut tables: BTreeMap<&str, Vec<Row>> = BTreeMap::new();
-    let mut alone = BTreeSet::new();
+    let mut followed = BTreeSet::new();
     for second in 0..LENGTH {
         update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view_at(second)))));
         for (_, signal) in CHARTS {
             let value =
                 |i: usize| Some(s.shown.reading(&s.shown.evidence().members[i], signal)?.current()?.number);
             tables.entry(signal).or_default().push([0, 1, 2].map(value));
+        }
+        if second % 25 == 24 {
+            press(&mut s, "n");
         }
         for size in SIZES.into_iter().filter(|_| second % FRAME_INTERVAL == 0) {
             let charts = read_charts(&mut s, size, second, &colors);
@@ -316,21 +333,19 @@ fn charts_agree_with_the_tables_for_twenty_minutes() {
                 if let Err(error) = chart.check(&tables[chart.signal], &colors) {
                     panic!("{} at {second} s: {error}\n{}", chart.name, text(&mut s, size.0, size.1));
                 }
-                let members =
-                    (0..3).filter(|i| chart.tips.iter().flatten().any(|tip| tip.color == colors[*i]));
-                alone.extend(members.map(|i| (chart.signal, i + 1)));
+                followed.extend(chart.member(&colors).map(|member| (chart.signal, member)));
             }
         }
     }
-    for fault in [(names::CPU, 1), (names::FSYNC, 2), (names::DB_SIZE, 3)] {
-        assert!(alone.contains(&fault), "{fault:?}: {alone:?}");
+    for line in itertools::iproduct!([names::CPU, names::FSYNC, names::DB_SIZE], 0..3) {
+        assert!(followed.contains(&line), "{line:?}: {followed:?}");
     }
 }
 
 /// The member dies while its line is the highest, so no other line can hide it.
 #[test]
 fn line_of_a_dead_member_ends_with_its_last_value() {
-    let colors = [MEMBERS[0], MEMBERS[1], MEMBERS[2], NEUTRAL].map(color);
+    let colors = [MEMBERS[0], MEMBERS[1], MEMBERS[2], PLAIN].map(color);
     let death = SLOW_DISK_OF_M2.start + 30;
     let now = death + 45;
     let mut dead = view_at(death - 1).members[1].clone();
@@ -358,6 +373,9 @@ fn mono_and_ascii_keep_the_past_peak_of_any_member() {
     let mut s = state(&[]);
     for second in SLOW_DISK_OF_M2.start - 20..SLOW_DISK_OF_M2.end + 45 {
         update(&mut s, Message::Recorded(RecordingEntry::View(Arc::new(view_at(second)))));
+    }
+    while s.followed_member() != s.shown.evidence().members[1].id {
+        press(&mut s, "n");
     }
     // Each symbol above the lowest row of the fsync chart.
     let mut peak = |theme, symbols| {

@@ -298,11 +298,11 @@ fn overview_appears_when_a_member_responds_and_then_stays() {
     let mut s = state(&[]);
     let views =
         [connecting(), unreachable(), healthy(1), with_state(healthy(1), 0, MemberState::Hung, "why")];
-    let has_charts = views.map(|view| {
+    let has_overview = views.map(|view| {
         feed(&mut s, 1, view);
-        text(&mut s, 80, 24).contains(" Writes ")
+        text(&mut s, 80, 24).contains(" Alarms ")
     });
-    assert_eq!(has_charts, [false, false, true, true]);
+    assert_eq!(has_overview, [false, false, true, true]);
 }
 
 #[test]

@@ -249,7 +249,7 @@ fn internals_have_the_same_text_in_ascii_and_mono() {
 fn each_value_of_internals_is_explained() {
     let mut s = busy();
     s.shown.diagnosis.findings_mut().clear();
-    press(&mut s, "7 e");
+    press(&mut s, "7 e V");
     let shown = text(&mut s, 120, 200);
     for term in [
         "revisions: compact, current, selected",

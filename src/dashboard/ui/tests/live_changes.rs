@@ -52,21 +52,17 @@ fn blocked_plan_is_made_again_for_the_same_member_and_needs_a_new_confirmation()
 }
 
 #[test]
-fn command_of_a_blocked_plan_is_shown_completely_or_not_at_all() {
+fn command_of_a_later_step_is_only_in_the_details_of_a_blocked_plan() {
     let endpoints = (1..=7).map(|i| format!("https://host{i}.example:2379")).join(",");
     let connection = crate::model::ConnectionFlags::of_endpoints(&endpoints);
     let mut s = state(&[ClusterEvidence { connection, ..healthy(3) }]);
     update(&mut s, held_lock());
     press(&mut s, "D");
-    assert_shows(&mut s, "1. Wait until it has finished.");
+    assert!(!text(&mut s, 80, 24).contains("$ etcdctl"));
+    press(&mut s, "f1");
     let command = format!("$etcdctl--endpoints={endpoints}deletcdtop/lock");
-    let mut is_shown = Vec::new();
-    for height in 10..=24 {
-        let shown = text(&mut s, 80, height);
-        is_shown.push(shown.replace([' ', '\n', '\\', '│'], "").contains(&command));
-        assert_eq!(is_shown.last(), Some(&shown.contains("$ etcdctl")), "{shown}");
-    }
-    assert!(!is_shown[0] && is_shown.ends_with(&[true]), "{is_shown:?}");
+    let shown = text(&mut s, 80, 100);
+    assert!(shown.replace([' ', '\n', '\\', '│'], "").contains(&command), "{shown}");
 }
 
 #[test]

@@ -285,7 +285,7 @@ fn result_of_a_recovery_names_the_whole_cause() {
     let request = PlanRequest::RecoverNoSpace { directory: None, keep: 0, move_leader: None };
     let plan = planner::plan(&request, &PlanInput::new(&no_space(), "prod", "k")).unwrap();
     let longest = format!("{} had filled about 83% of the db", "x".repeat(54));
-    for (nospace_cause, expected) in [(Some(longest), "83% of the db"), (None, "writers`")] {
+    for (nospace_cause, expected) in [(Some(longest.into()), "83% of the db"), (None, "writers`")] {
         let mut operation = Operation::new(plan.clone(), at(0));
         let stats =
             StepStats { nospace_cause, note: Some("note ".repeat(12).into()), ..StepStats::default() };
@@ -468,7 +468,7 @@ fn no_finding_advises_a_defragmentation_during_that_of_another_tool() {
 #[test]
 fn plan_has_the_stalls_that_were_watched() {
     let mut s = watching_another_tool(40);
-    press(&mut s, "D");
+    press(&mut s, "D space down space down space");
     let shown = text(&mut s, 80, 24);
     assert_eq!(shown.matches("about 7 s (metrics)").count(), 3, "{shown}");
     assert!(shown.contains("moves first"), "{shown}");

@@ -109,12 +109,12 @@ fn alarms_pane_says_none_only_with_evidence() {
 }
 
 #[test]
-fn bars_have_a_round_scale_with_labels_and_only_the_gauge_shows_the_quota() {
+fn bars_have_a_round_scale_with_labels_and_mark_a_quota_within_it() {
     for (sizes, expected, labels, gauge) in [
         ([(1, 1), (1, 1)], [(0, 0), (0, 0)], "0 32 MiB 64 MiB", "■·········  <1%"),
         ([(64, 64), (16, 32)], [(23, 0), (6, 5)], "0 48 MiB 96 MiB", "■·········   3%"),
         ([(45, 1_485), (90, 90)], [(1, 31), (2, 0)], "0 768 MiB 1.5 GiB", "■■■■■■■···  73%"),
-        ([(1_024, 4_300), (900, 900)], [(5, 17), (5, 0)], "0 3 GiB 6 GiB", "■■■■■■■■■■ 210%"),
+        ([(1_024, 4_300), (900, 900)], [(5, 16), (5, 0)], "quota 6 GiB", "■■■■■■■■■■ 210%"),
     ] {
         let shown = text(&mut state(&[sized(&sizes)]), 80, 24);
         assert!(pane_words(&shown, "Storage").starts_with(labels), "{shown}");
@@ -122,6 +122,7 @@ fn bars_have_a_round_scale_with_labels_and_only_the_gauge_shows_the_quota() {
         let lengths = rows.iter().map(|row| (row.matches('▆').count(), row.matches('▂').count()));
         assert_eq!(lengths.collect_vec(), expected, "{shown}");
         assert!(rows[0].ends_with(gauge), "{shown}");
+        assert!(rows.iter().all(|row| row.contains('┃') == labels.contains("quota")), "{shown}");
     }
 }
 
@@ -155,7 +156,7 @@ fn defragmented_members_have_short_bars_and_the_scale_stays() {
 }
 
 #[test]
-fn frames_stay_in_place_through_all_states() {
+fn frames_stay_in_place_unless_there_is_an_outage() {
     let frames = |s: &mut State, (width, height)| {
         let shown = text(s, width, height);
         // The steps and the recovery plan take the place of the lowest charts.
@@ -167,7 +168,7 @@ fn frames_stay_in_place_through_all_states() {
     for size in [(80, 24), (100, 30), (120, 40), (200, 50)] {
         let expected = frames(&mut aws_state(&[healthy(3)]), size);
         let mut states = vec![latency::slow_disk(), operation::rolling(4_800), operation::rolling(9_000)];
-        states.extend([hung(), quorum_lost(), out_of_reach()].map(|view| aws_state(&[view])));
+        states.extend([hung(), out_of_reach()].map(|view| aws_state(&[view])));
         for mut s in states {
             assert_eq!(frames(&mut s, size), expected, "{}", text(&mut s, size.0, size.1));
         }

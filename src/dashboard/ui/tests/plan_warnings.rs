@@ -15,13 +15,15 @@ fn letters(text: &str) -> String {
     text.chars().filter(|c| c.is_alphanumeric()).collect()
 }
 
-/// Returns the reason of each check that blocks, and each warning.
+/// Returns the reason that blocks a plan, or else each warning.
 fn warnings(plan: &Plan) -> Vec<Sentence> {
-    let mut warnings = Vec::new();
+    let mut warnings = Vec::from_iter(plan.refusal().map(|refusal| refusal.reason));
+    if !warnings.is_empty() && plan.describe_risk().is_none() {
+        return warnings;
+    }
     for check in &plan.checks {
         match check.result {
-            CheckResult::Pass => {}
-            CheckResult::Block => warnings.push(check.message().reason),
+            CheckResult::Pass | CheckResult::Block => {}
             CheckResult::Warn if plan.request.properties().scope == Scope::Space => {
                 warnings.push(check.line.shorten(0));
             }
@@ -83,6 +85,18 @@ fn removal_of_a_member_with_different_data_matches_stored_screens() {
     let dialog = PlanDialog::open(request, input, None).unwrap();
     insta::assert_snapshot!("replacement_with_copies_80x24", show(&mut s, dialog));
     insta::assert_snapshot!("replacement_with_copies_120x40", text(&mut s, 120, 40));
+}
+
+#[test]
+fn first_view_of_a_replacement_has_the_remarks_of_its_command() {
+    let input = plan_inputs(format!("{STATES}/3.5/follower-down.etcdtop").as_ref()).remove(0);
+    let mut s = state(&[(*input.evidence).clone()]);
+    let down = input.evidence.members.iter().find(|m| !m.state.is_responding()).unwrap();
+    let dialog = PlanDialog::open(replace_request(down), input.clone(), None).unwrap();
+    let remarks = dialog.plan.effect(&input.evidence, "D").remarks;
+    let shown = show(&mut s, dialog);
+    assert_ne!(remarks.len(), 0);
+    assert!(remarks.iter().all(|text| letters(&shown).contains(&letters(&text.to_string()))), "{shown}");
 }
 
 #[test]

@@ -56,7 +56,13 @@ fn is_done(s: &State, action: &Action) -> bool {
     let shows = |screen| s.screen == screen && s.overlay.is_none();
     match action {
         Action::Compact(keep) => request(s) == Some(&PlanRequest::Compact(KeepRevisions::Last(*keep))),
-        Action::Defragment => request(s) == Some(&PlanRequest::Defragment(DefragOptions::default())),
+        Action::Defragment => {
+            request(s)
+                == Some(&PlanRequest::Defragment(DefragOptions {
+                    needs_gain: true,
+                    ..DefragOptions::default()
+                }))
+        }
         Action::Disarm => request(s) == Some(&PlanRequest::Disarm),
         Action::HashCheck => request(s) == Some(&PlanRequest::HashCheck),
         Action::MoveLeader(_) => request(s) == Some(&PlanRequest::MoveLeader { to: id(s, 1) }),
@@ -65,6 +71,7 @@ fn is_done(s: &State, action: &Action) -> bool {
             matches!(&s.overlay, Some(Overlay::Plan(dialog)) if dialog.plan.continues.is_some())
         }
         Action::SaveSnapshot => matches!(request(s), Some(PlanRequest::Snapshot { member: None, .. })),
+        Action::ShowFindings => matches!(s.overlay, Some(Overlay::Explain { under: None, .. })),
         Action::ShowHost => shows(Screen::Host) && s.members().selected().unwrap().id == Some(id(s, 1)),
         Action::ShowLog => shows(Screen::Log) && s.log.scope != LogScope::Etcdtop,
         Action::ShowSignals => shows(Screen::Members),

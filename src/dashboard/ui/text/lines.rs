@@ -91,6 +91,14 @@ pub fn marked(mark: impl Into<Mark>, text: impl IntoLine) -> StyledLine {
     styled(spans![mark.symbol(), " ", text], mark.style())
 }
 
+/// A value without a mark ends with two spaces.
+pub fn trim_end(mut line: StyledLine) -> StyledLine {
+    if let Some(last) = line.spans.last_mut() {
+        last.content = last.content.trim_end().to_owned().into();
+    }
+    line
+}
+
 pub fn to_u16(n: usize) -> u16 {
     u16::try_from(n).unwrap_or(u16::MAX)
 }

@@ -3,6 +3,8 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use ratatui::style::Style;
+
 use super::lines::{StyledLine, muted, spans, styled};
 use crate::dashboard::ui::style::{Mark, PLAIN, UNKNOWN, WARNING};
 use crate::diagnose::readings::{Aggregate, Reading};
@@ -36,11 +38,19 @@ pub fn find_signal(name: &str) -> Option<&'static Signal> {
 pub fn with_severity(signal: &Signal, number: f64, text: impl Display) -> StyledLine {
     let (symbol, style) = match signal.severity_of(number) {
         None => (" ", PLAIN),
-        Some(Severity::Note) if signal.is_far_above_note(number) => ("•", WARNING),
-        Some(Severity::Note) => ("•", PLAIN),
+        Some(Severity::Note) => ("•", severity_color(signal, number).unwrap_or(PLAIN)),
         Some(severity) => (Mark::from(severity).symbol(), Mark::from(severity).style()),
     };
     styled(format!("{text} {symbol}"), style)
+}
+
+/// Returns `None` if the number has no colour.
+pub fn severity_color(signal: &Signal, number: f64) -> Option<Style> {
+    match signal.severity_of(number)? {
+        Severity::Note if signal.is_far_above_note(number) => Some(WARNING),
+        Severity::Note => None,
+        severity => Some(Mark::from(severity).color()),
+    }
 }
 
 /// Returns the limits of a signal, the lowest first. A recommendation that equals the warning is left out.

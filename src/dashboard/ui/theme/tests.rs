@@ -68,12 +68,23 @@ fn every_style_has_enough_contrast_on_every_background() {
 }
 
 #[test]
-fn unknown_background_gets_only_the_colors_of_the_terminal() {
-    for cell in cells(ThemeName::Auto, Background::Unknown) {
-        assert!(
-            matches!((cell.fg, cell.bg), (Color::Reset | Color::Indexed(..16), Color::Reset)),
-            "{cell:?}"
-        );
+fn members_and_the_selection_are_visible_on_an_unknown_background() {
+    for (member, terminal) in itertools::iproduct!(MEMBERS, [BLACK, WHITE]) {
+        let [plain, selected] = [member, member.patch(SELECTED)]
+            .map(|style| painted(ThemeName::Auto, Background::Unknown, style));
+        for cell in [&plain, &selected] {
+            assert!(contrast(cell, terminal) >= 3.7, "{cell:?} on {terminal:?}");
+        }
+        let bar = Cell::default().set_fg(selected.bg).clone();
+        assert!(rgb(bar.fg).is_some() && contrast(&bar, terminal) >= 1.8, "{bar:?} on {terminal:?}");
+    }
+}
+
+#[test]
+fn severities_have_the_colors_of_the_terminal_on_an_unknown_background() {
+    for style in [OK, WARNING, CRITICAL, CRITICAL.patch(BADGE)] {
+        let cell = painted(ThemeName::Auto, Background::Unknown, style);
+        assert!(matches!((cell.fg, cell.bg), (Color::Indexed(..16), Color::Reset)), "{cell:?}");
     }
 }
 

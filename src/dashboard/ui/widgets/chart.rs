@@ -5,9 +5,9 @@ use ratatui::layout::{Margin, Rect};
 use ratatui::style::Style;
 use ratatui::widgets::{Block, Borders};
 
-use super::plot::{Plot, Series, Shape};
+use super::plot::{Band, Plot, Series};
 use super::scale::{LABEL_WIDTH, tick_label, top_of_scale};
-use super::time_axis::{TimeAxis, peak, peaks};
+use super::time_axis::{TimeAxis, peak};
 use crate::dashboard::state::State;
 use crate::dashboard::state::dashboard_state::SymbolSet;
 use crate::dashboard::state::frame::ClickTarget;
@@ -16,7 +16,6 @@ use crate::dashboard::ui::surface::{Surface, text_columns};
 use crate::dashboard::ui::text::lines::{
     StyledLine, first_fitting, join, muted, spans, styled, to_u16, width,
 };
-use crate::dashboard::ui::theme::can_tell_lines_apart;
 use crate::diagnose::Unit;
 
 /// A lower pane has only its title.
@@ -33,7 +32,9 @@ pub struct TimeChart<'a> {
     pub title: StyledLine,
     pub unit: Unit,
     pub series: Vec<Series>,
-    pub shape: Shape,
+    /// The colour of the series.
+    pub style: Style,
+    pub band: Band,
     /// The scale reaches this value or more.
     pub min_top: f64,
     /// The scale ends here, unless a value is higher.
@@ -52,14 +53,19 @@ pub fn axis_of(state: &State, pane: Rect) -> TimeAxis<'_> {
     TimeAxis::new(state, pane.width.saturating_sub(LABEL_WIDTH + 4))
 }
 
+pub fn has_braille(state: &State) -> bool {
+    state.display.style.symbols == SymbolSet::Unicode
+}
+
 impl<'a> TimeChart<'a> {
-    pub fn new(axis: TimeAxis<'a>, unit: Unit, series: Vec<Series>, shape: Shape) -> Self {
+    pub fn new(axis: TimeAxis<'a>, unit: Unit, series: Vec<Series>, style: Style) -> Self {
         Self {
             axis,
             title: StyledLine::default(),
             unit,
             series,
-            shape,
+            style,
+            band: Band::default(),
             min_top: 0.0,
             capacity: None,
             limits: Vec::new(),
@@ -68,7 +74,7 @@ impl<'a> TimeChart<'a> {
         }
     }
 
-    pub fn draw(mut self, state: &State, area: Rect, surface: &mut Surface) {
+    pub fn draw(self, state: &State, area: Rect, surface: &mut Surface) {
         if area.width < 3 * LABEL_WIDTH + 2 || area.height < MIN_CHART_HEIGHT {
             surface.pane(area, self.title, "");
             return;
@@ -79,7 +85,7 @@ impl<'a> TimeChart<'a> {
         let plot = Plot {
             area: Rect { x: y_axis.right(), width: self.axis.columns + 1, ..inner },
             top,
-            has_braille: state.display.style.symbols == SymbolSet::Unicode,
+            has_braille: has_braille(state),
         };
         let limits = self.visible_limits(&plot);
         let room = text_columns(area).saturating_sub(width(&self.title) + 3);
@@ -92,16 +98,15 @@ impl<'a> TimeChart<'a> {
         for limit in limits {
             plot.draw_limit(limit.value, limit.style, surface);
         }
-        if !can_tell_lines_apart(state.display.style) {
-            self.join_members();
-        }
-        plot.draw(&self.series, self.shape, surface);
+        plot.draw_band(&self.band, surface);
+        plot.draw(&self.series, self.style, surface);
         self.draw_cursor(Rect { width: self.axis.columns, ..plot.area }, surface);
         self.draw_bottom_line(state, area, surface);
     }
 
     fn top(&self) -> f64 {
-        let highest = self.series.iter().filter_map(|series| peak(&series.values)).fold(0.0, f64::max);
+        let all = self.series.iter().map(|series| &series.values).chain([&self.band.high]);
+        let highest = all.filter_map(|values| peak(values)).fold(0.0, f64::max);
         // A value near a limit is shown with that limit.
         let near_limits = self.limits.iter().map(|limit| limit.value).filter(|limit| highest > limit / 2.0);
         top_of_scale(near_limits.fold(highest.max(self.min_top), f64::max), self.capacity, self.unit)
@@ -112,16 +117,6 @@ impl<'a> TimeChart<'a> {
         let end = self.limits.partition_point(|limit| limit.value <= plot.top);
         let low = self.limits.partition_point(|limit| plot.row_of(limit.value) == plot.row_of(0.0));
         &self.limits[low.min(end.saturating_sub(1))..end]
-    }
-
-    /// Replaces the lines of several members by one with their highest values.
-    fn join_members(&mut self) {
-        if self.series.iter().filter(|series| series.member.is_some()).count() < 2 {
-            return;
-        }
-        let members = self.series.extract_if(.., |series| series.member.is_some());
-        let values = peaks(members.map(|series| series.values));
-        self.series.push(Series { values, member: None });
     }
 
     fn draw_cursor(&self, plot: Rect, surface: &mut Surface) {

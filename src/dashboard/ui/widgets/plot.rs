@@ -1,18 +1,16 @@
 //! The lines and areas of a chart, on a `Canvas` of ratatui.
 //!
-//! The `Chart` of ratatui gives a cell to the last line that crosses it, and spaces its labels without regard to
-//! their values. Here, lines share a cell, and one function gives the row of a value and of its label.
-
-use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
+//! The `Chart` of ratatui has no bands, and spaces its labels without regard to their values.
+//! Here, one function gives the row of a value and of its label.
 
 use ratatui::layout::{Position, Rect};
 use ratatui::style::Style;
 use ratatui::symbols::Marker;
 use ratatui::widgets::canvas::{Canvas, Points};
 
+use super::bar::{THICK, THIN};
 use super::time_axis::{PER_CELL, Values};
-use crate::dashboard::ui::style::NEUTRAL;
+use crate::dashboard::ui::style::FRAME;
 use crate::dashboard::ui::surface::Surface;
 
 /// A braille pattern has this many rows of dots.
@@ -23,14 +21,46 @@ type Dot = (u16, u16);
 
 pub struct Series {
     pub values: Values,
-    /// The colour of its member. A series of the whole cluster has none.
-    pub member: Option<Style>,
+    pub shape: Shape,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Shape {
     Line,
     Area,
+    /// A line with a thin pattern below it.
+    ThinArea,
+}
+
+impl Shape {
+    /// Returns a cell inside this shape, for a legend and for a terminal without braille.
+    pub const fn symbol(self, has_braille: bool) -> &'static str {
+        match (self, has_braille) {
+            (Self::Line, _) => "*",
+            (Self::Area, true) => "⣿",
+            (Self::Area, false) => THICK,
+            (Self::ThinArea, true) => "⠢",
+            (Self::ThinArea, false) => THIN,
+        }
+    }
+
+    /// Returns whether it has this dot below its line.
+    const fn fills(self, (x, y): Dot) -> bool {
+        match self {
+            Self::Line => false,
+            Self::Area => true,
+            Self::ThinArea => y % DOTS_PER_ROW == 2 - x % PER_CELL,
+        }
+    }
+}
+
+/// The range of several members.
+#[derive(Default)]
+pub struct Band {
+    pub low: Values,
+    pub high: Values,
+    /// The colour of each half cell whose highest value is above a limit.
+    pub colors: Vec<Option<Style>>,
 }
 
 pub struct Plot {
@@ -67,33 +97,46 @@ impl Plot {
         self.paint(dots, '.', style, surface);
     }
 
-    /// A cell has the colour of a member only if no other member has a dot in it.
-    pub fn draw(&self, all: &[Series], shape: Shape, surface: &mut Surface) {
-        let mut all_dots = Vec::new();
-        let mut owners: BTreeMap<Position, (usize, Style)> = BTreeMap::new();
-        for (index, series) in all.iter().enumerate() {
-            let dots = self.dots(&series.values, shape);
-            if let Some(style) = series.member {
-                for dot in &dots {
-                    let owner = owners.entry(self.cell_of(*dot)).or_insert((index, style));
-                    if owner.0 != index {
-                        *owner = (index, NEUTRAL);
-                    }
-                }
+    pub fn draw_band(&self, band: &Band, surface: &mut Surface) {
+        let dots = self.dots_between(&band.low, &band.high);
+        self.paint(dots.iter().copied(), '░', FRAME, surface);
+        for dot in dots {
+            if let Some(Some(color)) = band.colors.get(usize::from(dot.0)) {
+                surface.buffer[self.cell_of(dot)].set_style(*color);
             }
-            all_dots.extend(dots);
-        }
-        self.paint(all_dots.into_iter(), if shape == Shape::Area { '░' } else { '*' }, NEUTRAL, surface);
-        for (position, (_, style)) in owners {
-            surface.buffer[position].set_style(style);
         }
     }
 
-    fn dots(&self, values: &[Option<f64>], shape: Shape) -> Vec<Dot> {
-        let heights: Vec<_> = values.iter().map(|value| Some(self.dot_of((*value)?))).collect();
+    /// A cell has only one colour. So the series replace the band in their cells, and stay unbroken.
+    pub fn draw(&self, all: &[Series], style: Style, surface: &mut Surface) {
+        if self.has_braille {
+            return self.paint(all.iter().flat_map(|series| self.dots(series)), ' ', style, surface);
+        }
+        for series in all {
+            let symbol = series.shape.symbol(false).chars().next().unwrap_or_default();
+            self.paint(self.dots(series).into_iter(), symbol, style, surface);
+        }
+    }
+
+    fn dots(&self, Series { values, shape }: &Series) -> Vec<Dot> {
+        let line = self.dots_between(values, values);
+        if *shape == Shape::Line {
+            return line;
+        }
+        let floor: Values = values.iter().map(|value| value.and(Some(0.0))).collect();
+        let below = self.dots_between(&floor, values).into_iter().filter(|dot| shape.fills(*dot));
+        below.chain(line).collect()
+    }
+
+    /// The higher of two neighbours joins them, so a peak keeps its length.
+    fn dots_between(&self, low: &[Option<f64>], high: &[Option<f64>]) -> Vec<Dot> {
         let mut dots = Vec::new();
-        for x in (0..self.area.width * PER_CELL).take(heights.len()) {
-            dots.extend(column(&heights, x.into(), shape).into_iter().flatten().map(|y| (x, y)));
+        for (x, (bottom, top)) in (0..self.area.width * PER_CELL).zip(low.iter().zip(high)) {
+            let (Some(bottom), Some(top)) = (bottom, top) else { continue };
+            let around = high.iter().take(usize::from(x) + 2).skip(usize::from(x).saturating_sub(1));
+            let lowest = around.flatten().copied().fold(*top, f64::min);
+            let from = self.dot_of(*bottom).min(self.dot_of(lowest) + 1);
+            dots.extend((from..=self.dot_of(*top)).map(|y| (x, y)));
         }
         dots
     }
@@ -116,32 +159,23 @@ impl Plot {
     }
 }
 
-/// Returns the dots of one half cell. The higher of two neighbours joins them, so a peak keeps its length.
-fn column(heights: &[Option<u16>], x: usize, shape: Shape) -> Option<RangeInclusive<u16>> {
-    let height = heights[x]?;
-    if shape == Shape::Area {
-        return Some(0..=height);
-    }
-    let lowest = heights.iter().take(x + 2).skip(x.saturating_sub(1)).flatten().min()?;
-    Some(height.min(lowest + 1)..=height)
-}
-
 #[cfg(test)]
 mod tests {
     use ratatui::buffer::Buffer;
 
     use super::*;
     use crate::dashboard::state::frame::FrameLayout;
-    use crate::dashboard::ui::style::MEMBERS;
+    use crate::dashboard::ui::style::{CRITICAL, MEMBERS};
 
-    fn drawn(plot: &Plot, lines: &[&[f64]]) -> Buffer {
-        let series = lines.iter().zip(MEMBERS).map(|(values, style)| Series {
-            values: values.iter().copied().map(Some).collect(),
-            member: Some(style),
-        });
+    fn known(values: &[f64]) -> Values {
+        values.iter().copied().map(Some).collect()
+    }
+
+    fn drawn(plot: &Plot, band: &Band, series: &[Series]) -> Buffer {
         let mut buffer = Buffer::empty(plot.area);
         let mut surface = Surface { buffer: &mut buffer, layout: FrameLayout::default() };
-        plot.draw(&series.collect::<Vec<_>>(), Shape::Line, &mut surface);
+        plot.draw_band(band, &mut surface);
+        plot.draw(series, MEMBERS[0], &mut surface);
         buffer
     }
 
@@ -149,20 +183,38 @@ mod tests {
     fn value_is_drawn_in_the_row_of_its_label() {
         for (height, value, has_braille) in itertools::iproduct!(2..30, [0.0, 64.0, 128.0], [true, false]) {
             let plot = Plot { area: Rect::new(0, 0, 2, height), top: 128.0, has_braille };
-            let buffer = drawn(&plot, &[&[value; 4]]);
+            let buffer =
+                drawn(&plot, &Band::default(), &[Series { values: known(&[value; 4]), shape: Shape::Line }]);
             let rows: Vec<_> = (0..height).filter(|y| buffer[(0, *y)].symbol() != " ").collect();
             assert_eq!(rows, [plot.row_of(value)], "{value} in {height} rows");
         }
     }
 
     #[test]
-    fn cell_of_two_members_is_neutral_in_any_order() {
+    fn line_keeps_its_color_inside_the_band_and_a_peak_of_the_band_has_that_of_its_limit() {
         let plot = Plot { area: Rect::new(0, 0, 2, 2), top: 7.0, has_braille: true };
-        let (flat, peak) = ([0.0; 4], [0.0, 0.0, 7.0, 7.0]);
-        for (lines, owner) in [([&flat[..], &peak], 1), ([&peak[..], &flat], 0)] {
-            let buffer = drawn(&plot, &lines);
-            let colors = [(0, 1), (1, 1), (1, 0)].map(|position| Some(buffer[position].fg));
-            assert_eq!(colors, [NEUTRAL.fg, NEUTRAL.fg, MEMBERS[owner].fg]);
+        let colors = vec![None, None, None, Some(CRITICAL)];
+        let band = Band { low: known(&[0.0; 4]), high: known(&[5.0, 5.0, 5.0, 7.0]), colors };
+        let buffer = drawn(&plot, &band, &[Series { values: known(&[1.0; 4]), shape: Shape::Line }]);
+        let colors = [(0, 1), (1, 1), (0, 0), (1, 0)].map(|position| Some(buffer[position].fg));
+        assert_eq!(colors, [MEMBERS[0].fg, MEMBERS[0].fg, FRAME.fg, CRITICAL.fg]);
+        assert_eq!(buffer[(0, 1)].symbol(), "⠤");
+    }
+
+    #[test]
+    fn both_areas_look_as_in_their_legend() {
+        for has_braille in [true, false] {
+            let plot = Plot { area: Rect::new(0, 0, 2, 3), top: 11.0, has_braille };
+            let series = [(11.0, Shape::ThinArea), (3.0, Shape::Area)];
+            let buffer = drawn(
+                &plot,
+                &Band::default(),
+                &series.map(|(value, shape)| Series { values: known(&[value; 4]), shape }),
+            );
+            assert_eq!(
+                [1, 2].map(|y| buffer[(0, y)].symbol()),
+                series.map(|(_, shape)| shape.symbol(has_braille))
+            );
         }
     }
 }

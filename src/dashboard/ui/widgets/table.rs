@@ -1,6 +1,6 @@
 //! A pane with a `Table` of ratatui. It chooses the columns that fit, and cuts long cells with an ellipsis.
 //!
-//! While the columns do not fit, the one with the lowest [`Priority`] is hidden. Of equal ones, that is the last.
+//! A column without any text is left out. While the columns do not fit, the one with the lowest [`Priority`] is hidden. Of equal ones, that is the last.
 //! A column stays only if no column of a higher priority must be cut for it to less than `MAX_CLAIM`. The sorted column is essential.
 //!
 //! Example: NAME is `Essential`, LAG is `High`, and COMMIT and PEER RTT are `Low`.
@@ -135,6 +135,12 @@ impl<'a, R: 'a> Column<'a, R> {
         Self { sort: Some(column), ..self }
     }
 
+    /// Returns whether it has only a title. A column with a fixed width keeps its place.
+    fn is_blank(&self, rows: &[&R]) -> bool {
+        let is_fixed = self.whole.is_some() || self.least > 0;
+        !is_fixed && !is_empty(&self.title) && rows.iter().all(|row| is_empty(&(self.cell)(row, u16::MAX)))
+    }
+
     fn measure(self, rows: &[&R]) -> MeasuredColumn<'a, R> {
         let cells = rows.iter().map(|row| width(&(self.cell)(row, u16::MAX)));
         let whole = self.whole.unwrap_or_else(|| cells.fold(width(&self.title).max(self.least), u16::max));
@@ -180,7 +186,9 @@ fn choose_columns<'a, R: 'a>(
             column.title = key(spans![column.title, "▼"]);
             column.priority = Priority::Essential;
         }
-        shown.push(column.measure(rows));
+        if !column.is_blank(rows) {
+            shown.push(column.measure(rows));
+        }
     }
     let mut widths = Vec::new();
     while let Some(lowest) = shown.iter().map(|measured| measured.column.priority).min() {

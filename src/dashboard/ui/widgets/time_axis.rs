@@ -316,9 +316,18 @@ pub fn peak(values: &[Option<f64>]) -> Option<f64> {
 
 /// Returns the highest value of each half cell in several series of one axis.
 pub fn peaks(series: impl Iterator<Item = Values>) -> Values {
+    combine(series, f64::max)
+}
+
+/// Like [`peaks`], with the lowest values.
+pub fn lows(series: impl Iterator<Item = Values>) -> Values {
+    combine(series, f64::min)
+}
+
+fn combine(series: impl Iterator<Item = Values>, choose: fn(f64, f64) -> f64) -> Values {
     series
         .filter(|values| !values.is_empty())
-        .reduce(|a, b| a.into_iter().zip(b).map(|(a, b)| peak(&[a, b])).collect())
+        .reduce(|a, b| a.into_iter().zip(b).map(|(a, b)| a.into_iter().chain(b).reduce(choose)).collect())
         .unwrap_or_default()
 }
 

@@ -21,7 +21,7 @@ const POD_LOGS: &str = "/var/log/pods";
 
 /// A service, pod or container.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct ProcessGroup {
+pub(in crate::host::process) struct ProcessGroup {
     /// A pod or a container has its id here. See [`Self::resolve_name`].
     pub id: ConsumerName,
     /// Its own cgroups, in the format of `/proc/PID/cgroup`.

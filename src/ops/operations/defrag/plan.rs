@@ -2,7 +2,7 @@
 //! on clients.
 //!
 //! The rule:
-//! 1. The plan has the requested voters that respond, except those that the user's rule skips.
+//! 1. The plan has the requested voters that respond, except those that the user's rule or `gain.rs` skips.
 //!    The smallest db comes first, and the leader last.
 //! 2. It is blocked without a leader, and under a CORRUPT alarm.
 //! 3. A voter that is unhealthy or has a lag blocks it if `checks.rs` would refuse a step. Otherwise it
@@ -18,11 +18,12 @@ use std::time::Duration;
 
 use itertools::Itertools;
 
-use super::DefragOptions;
 use super::checks::{can_defragment, find_full_quota, free_disk_space};
 use super::rule::DefragRule;
+use super::{DefragOptions, gain};
 use crate::advice::change::{Change, harmless};
 use crate::advice::cluster::advise_on_hidden;
+use crate::advice::next_step::Action;
 use crate::model::cluster::stall_forecast::StallForecast;
 use crate::model::cluster::upgrade::release_of;
 use crate::model::member::DEFAULT_QUOTA;
@@ -47,32 +48,45 @@ use crate::ops::table::StepKind;
 /// A forecast is not exact, so the warning starts earlier.
 const KUBERNETES_STALL: Duration = Duration::from_secs(8);
 
+/// Returns the requested members in the order of their defragmentation: the smallest file first, the leader last.
+pub fn requested_members<'a>(view: &'a ClusterView, options: &DefragOptions) -> Vec<&'a MemberView> {
+    let is_requested = |id| options.members.is_empty() || options.members.contains(&id);
+    let mut members =
+        view.members.iter().filter(|m| m.listed && m.id.is_some_and(is_requested)).collect_vec();
+    members.order_by_key(|m| (m.id == view.leader, m.db_size().unwrap_or_default(), m.full_label()));
+    members
+}
+
 /// What a plan does with a requested member. Each sentence is the reason for the user.
 enum Selection {
     Defragment,
     Skip(Sentence),
-    Down(Sentence),
+    Down,
 }
 
 impl<'a> PlanBuilder<'a> {
-    /// Returns the voters to defragment, in order: the smallest file first, the leader last.
+    /// Returns the voters to defragment, in order.
     pub fn targets(&mut self, options: &DefragOptions) -> Vec<&'a MemberView> {
         let evidence = &self.input.evidence;
         let mut targets = Vec::new();
         let mut down = Vec::new();
-        for m in evidence.members.iter().filter(|m| m.listed) {
+        for m in requested_members(evidence, options) {
             let Some(id) = m.id else { continue };
-            if !options.members.is_empty() && !options.members.contains(&id) {
-                continue;
-            }
             match self.select(id, m, options) {
                 Selection::Defragment => targets.push(m),
                 Selection::Skip(reason) => self.plan.skipped.push(reason),
-                Selection::Down(reason) => down.push(reason),
+                Selection::Down => down.push(m),
             }
         }
+        down.order_by_key(|m| m.full_label());
+        if targets.is_empty() && down.len() > 1 {
+            self.block(sentence!("{} do not respond", Part::members(down)), wait_or_diagnose(evidence));
+            return targets;
+        }
+        let down = down.iter().map(|m| sentence!("{}: it cannot be defragmented now", m.describe_state()));
+        let down = down.collect_vec();
         if targets.is_empty() && !down.is_empty() {
-            self.block(Sentence::join(down, "; "), wait_or_diagnose(evidence));
+            self.block(&down[0], wait_or_diagnose(evidence));
             return targets;
         }
         // The user has named these members, so the result is incomplete without them.
@@ -81,7 +95,6 @@ impl<'a> PlanBuilder<'a> {
             self.plan.missing.push(sentence!("{}. Run it again when every member responds", reasons));
         }
         self.plan.skipped.extend(down);
-        targets.order_by_key(|m| (m.id == evidence.leader, m.db_size().unwrap_or_default(), m.full_label()));
         targets
     }
 
@@ -100,12 +113,19 @@ impl<'a> PlanBuilder<'a> {
             return Selection::Skip(sentence!("{}: not reachable from this host{detail}", m));
         }
         if !m.state.is_responding() {
-            return Selection::Down(sentence!("{}: it cannot be defragmented now", m.describe_state()));
+            return Selection::Down;
         }
-        // A compaction changes the sizes that the rule depends on.
-        // Then only the engine evaluates it, right before each step.
-        if !self.compacts()
-            && let Some(rule) = &options.rule
+        // A compaction changes the sizes. Then only the engine judges them, right before each step.
+        if self.compacts() {
+            return Selection::Defragment;
+        }
+        if options.needs_gain_of(id)
+            && self.is_in_use_current(m)
+            && let Some(reason) = gain::reason_to_skip(&self.input.evidence, m)
+        {
+            return Selection::Skip(sentence!("{}: {reason}", m));
+        }
+        if let Some(rule) = &options.rule
             && let Some(in_use) = m.in_use()
             && let Some(reason) = rule.reason_to_skip(m, in_use, options.quota)
         {
@@ -144,6 +164,7 @@ impl<'a> PlanBuilder<'a> {
         self.health_checks(&targets);
         self.quota_use_checks(options);
         self.disk_checks(&targets);
+        self.gain_check(&targets, options);
         self.defragment_warnings(&targets);
     }
 
@@ -181,7 +202,7 @@ impl<'a> PlanBuilder<'a> {
         if revision <= compacted {
             let reason = match keep {
                 0 => "there are no old revisions".into(),
-                _ => format!("the plan keeps {} revisions, and there are no older ones", thousands(keep)),
+                _ => format!("the plan keeps {}, and there are no older ones", quantity(keep, "revision")),
             };
             self.plan.skipped.push(sentence!("compaction: {reason}"));
             return;
@@ -303,9 +324,7 @@ impl<'a> PlanBuilder<'a> {
         if view.has_no_space()
             && matches!(self.plan.request, PlanRequest::Defragment(DefragOptions { rule: Some(_), .. }))
         {
-            let next = Change::new("run the recovery manually")
-                .by_shell(view.connection.etcdtop("recover nospace"))
-                .measured();
+            let next = Change::new("run the recovery manually").by_action(Action::Recover).measured();
             self.block(
                 "under NOSPACE there is no cluster lock, so the jobs of two hosts could run at once",
                 next,
@@ -326,10 +345,11 @@ impl<'a> PlanBuilder<'a> {
         if targets > 0 {
             let more = if self.compacts() { ", and what the compaction frees" } else { "" };
             self.add_consequence(format!("Reclaims about {reclaimable} of {size}{more}."));
-            self.add_consequence(
-                "A member does not respond while it is being defragmented, but it still takes part in \
-                 Raft. It needs free disk space for a copy of its db size in use.",
-            );
+            let time = if self.plan.is_non_blocking() { "at the end of" } else { "during" };
+            self.add_consequence(format!(
+                "A member does not respond {time} its defragmentation, but it still takes part in Raft. It \
+                 needs free disk space for a copy of its db size in use."
+            ));
         }
         if targets > 1 {
             self.add_consequence(
@@ -344,6 +364,11 @@ impl<'a> PlanBuilder<'a> {
                 "A member is skipped if {rule} is false right before its defragmentation."
             ));
         }
+        if targets > 0 && options.needs_gain && self.compacts() {
+            self.add_consequence(
+                "A member is skipped if it would reclaim almost nothing after the compaction.",
+            );
+        }
         if self.compacts() {
             self.add_consequence(
                 "The compaction removes old revisions. Watches on a compacted revision are cancelled.",
@@ -352,16 +377,6 @@ impl<'a> PlanBuilder<'a> {
     }
 
     fn defragment_warnings(&mut self, targets: &[&'a MemberView]) {
-        let reclaimable = self.plan.reclaimable();
-        let size = self.total_size();
-        if size.0 > 0 && reclaimable.0 < size.0 / 50 && !self.compacts() {
-            let mut line =
-                format!("the defragmentation reclaims almost nothing: about {reclaimable} of {size}");
-            if self.input.evidence.old_revisions() > self.input.evidence.revisions_to_keep() {
-                line += ". To free its old revisions, compact first";
-            }
-            self.warn(line);
-        }
         if self.plan.steps.is_empty() {
             return;
         }
@@ -379,9 +394,8 @@ impl<'a> PlanBuilder<'a> {
             let voters = quantity(voters as u64, "voter");
             self.warn(format!("only {voters}: clients may have to wait while a member is defragmented"));
         } else if targets.len() > 1 || has_leader {
-            self.plan
-                .confirm_reason
-                .get_or_insert("each member blocks its clients while it is defragmented".into());
+            let reason = self.plan.describe_blocking();
+            self.plan.confirm_reason.get_or_insert(reason.into());
         }
     }
 
@@ -410,10 +424,8 @@ impl<'a> PlanBuilder<'a> {
     }
 
     fn forecast_for(&self, m: &MemberView) -> StallForecast {
-        let history = &self.input.defragmentations;
-        // After a restart of etcd, only the journal may know the last defragmentation.
-        let past = [history.list(&self.input.evidence), history.journal.clone()].concat();
-        let forecast = StallForecast::new(m, &past, find_slow_sync(self.input, m));
+        let slow_sync = find_slow_sync(self.input, m);
+        let forecast = self.input.defragmentations.forecast(&self.input.evidence, m, slow_sync);
         self.input.defrag_delay.map_or(forecast, |delay| forecast.with_delay(delay))
     }
 
@@ -548,7 +560,11 @@ pub fn remaining(
         // On a full disk a plan has several compactions.
         let last = past.steps.iter().rfind(|s| matches!(s.action, Some(StepAction::Compact { .. })));
         let compact = if last.is_some_and(PastStep::is_done) { None } else { options.compact };
-        return Ok(PlanRequest::Defragment(DefragOptions { members, compact, ..options }));
+        // A member that the plan left out would have no step, so the old operation would stay open.
+        let needs_gain = options.needs_gain && compact.is_some();
+        let forced = if needs_gain { options.forced } else { Vec::new() };
+        let options = DefragOptions { members, needs_gain, forced, compact, ..options };
+        return Ok(PlanRequest::Defragment(options));
     }
     if options.disarm && view.has_no_space() {
         return Ok(PlanRequest::Disarm);

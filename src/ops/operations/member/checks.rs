@@ -25,7 +25,7 @@ use itertools::Itertools;
 
 use super::{MemberChange, MemberRequest, NewMember};
 use crate::advice::change::{Change, harmless};
-use crate::advice::next_step::NextStep;
+use crate::advice::next_step::{Action, NextStep};
 use crate::diagnose::repair::advise_on_empty_member;
 use crate::model::endpoint::is_loopback_url;
 use crate::model::host::settings::DEFAULT_PEER_URL;
@@ -263,7 +263,10 @@ fn advise_on_unhealthy_voter(evidence: &ClusterEvidence, except: Option<MemberId
 }
 
 fn repair_first(evidence: &ClusterEvidence) -> NextStep {
-    Change::new("repair that member first").by_shell(evidence.connection.etcdtop("diagnose")).measured()
+    Change::new("repair that member first")
+        .by_action(Action::ShowFindings)
+        .measured()
+        .with_flags(&evidence.connection)
 }
 
 fn can_add(evidence: &ClusterEvidence, peer_urls: &[String]) -> Condition {

@@ -4,7 +4,7 @@ use itertools::Itertools;
 
 use super::{MemberChange, MemberRequest, NewMember};
 use crate::advice::change::{Change, harmless};
-use crate::advice::next_step::NextStep;
+use crate::advice::next_step::{Action, NextStep};
 use crate::model::text::shell_quoted;
 use crate::model::{ClusterEvidence, ClusterId, MemberId};
 use crate::ops::journal::operation::{Operation, StepState};
@@ -91,7 +91,7 @@ pub(crate) fn advise_on_replacement(
         OperationOutcome::Done => return NextStep::default(),
         OperationOutcome::StoppedByUser(_) => finish,
         OperationOutcome::CheckFailed(_) | OperationOutcome::Failed(_) | OperationOutcome::Unknown(_) => {
-            harmless!("find the cause").by_etcdtop("diagnose").then(finish)
+            harmless!("find the cause").by_action(Action::ShowFindings).then(finish)
         }
     };
     let others = before.voters().filter(|m| m.id != Some(*member) && m.state.is_responding());

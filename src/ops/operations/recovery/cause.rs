@@ -25,7 +25,7 @@ pub async fn add_nospace_cause(stats: &mut StepStats) {
     if let Some(Some(cause)) = run_with_timeout(2 * READ_TIMEOUT, move || describe(&file)).await {
         stats.note_without_cause = stats.note.take().map(Box::new);
         stats.note = stats.note_without_cause.as_deref().map(|note| sentence!("{}; {}", note, &cause));
-        stats.nospace_cause = Some(cause);
+        stats.nospace_cause = Some(cause.into());
     }
 }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::model::cluster::defragmentation::{Defragmentation, DefragmentationState, StallSource};
+use crate::model::cluster::stall_forecast::StallForecast;
 use crate::model::member::HUNG_AFTER;
 use crate::model::metrics::totals::Scrape;
 use crate::model::units::{shift_time, time_between};
@@ -119,6 +120,25 @@ impl DefragmentationHistory {
         add_journal(&mut all, &self.journal);
         all.order_by_key(|known| known.to);
         all
+    }
+
+    /// Returns the finished defragmentations of the current members. Some are listed twice.
+    pub fn finished(&self, evidence: &ClusterEvidence) -> Vec<Defragmentation> {
+        // After a restart of etcd, only the journal may know the last defragmentation.
+        let mut all = [self.list(evidence), self.journal.clone()].concat();
+        // A member may have been replaced because its disk was slow.
+        all.retain(|old| old.state == DefragmentationState::Done && evidence.member(old.member).is_some());
+        all
+    }
+
+    /// See [`StallForecast::new`].
+    pub fn forecast(
+        &self,
+        evidence: &ClusterEvidence,
+        m: &MemberView,
+        slow_sync: Option<Duration>,
+    ) -> StallForecast {
+        StallForecast::new(m, &self.finished(evidence), slow_sync).with_gate_of(m, &evidence.members)
     }
 
     pub(super) fn forget_from(&mut self, at: Timestamp) {

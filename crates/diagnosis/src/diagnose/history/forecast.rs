@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use itertools::Itertools;
 use jiff::Timestamp;
 
 use super::cluster_history::ClusterHistory;
@@ -21,6 +22,8 @@ const WINDOW: Duration = Duration::from_hours(4);
 const MAX_POINTS: u32 = 300;
 /// The mixin predicts four hours.
 pub(crate) const AHEAD: f64 = 4.0 * 3600.0;
+/// The last minute is no basis for a longer forecast. Kubernetes compacts every 5 min.
+pub(crate) const MAX_FAST_FULL_IN: Duration = Duration::from_mins(10);
 
 /// How well the history supports a forecast.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
@@ -78,7 +81,7 @@ pub fn forecast(m: &MemberView, history: &ClusterHistory) -> ForecastResult {
     let Some((newest, quota)) = own.last().zip(m.quota().bytes()) else { return ForecastResult::Unknown };
     let now = newest.to;
     let size = Bytes::from_f64(newest.last);
-    if let Some(fast) = fast_growth(own, now, quota.saturating_sub(size)) {
+    if let Some(fast) = fast_growth(own, now, quota) {
         return Grows(fast);
     }
     let past = history.past_periods(id, names::DB_SIZE, &Subject::None);
@@ -148,27 +151,34 @@ fn time_to_fill(left: f64, slope: f64) -> Duration {
 }
 
 /// A line through hours of history is too flat for a client that has just started to write. So the last
-/// minute counts too, if the size has grown in each third of it and reaches the quota within 10 min.
-/// Kubernetes compacts every 5 min.
-fn fast_growth(sizes: &[Period], now: Timestamp, left: Bytes) -> Option<Forecast> {
+/// minute counts too, from the start of the growth after the last defragmentation. The size must have grown
+/// in each third of that time, and for 20 s or by 5% of the quota.
+fn fast_growth(sizes: &[Period], now: Timestamp, quota: Bytes) -> Option<Forecast> {
     const SPAN: Duration = Duration::from_secs(60);
     const MIN_FAST_SPAN: Duration = Duration::from_secs(20);
-    const MAX_FULL_IN: Duration = Duration::from_mins(10);
+    const MIN_SHARE: f64 = 0.05;
     // The newest sample is first.
-    let samples: Vec<_> = within(sizes, SPAN, now)
+    let mut samples: Vec<_> = within(sizes, SPAN, now)
         .iter()
         .rev()
         .map(|period| (period.to, Bytes::from_f64(period.last)))
         .collect();
-    let last = samples.len().checked_sub(1)?;
+    if let Some(drop) = samples.array_windows().position(|[newer, older]| newer.1 < older.1) {
+        samples.truncate(drop + 1);
+    }
+    let last = samples.iter().position_min_by_key(|(_, size)| *size)?;
     let [new, later, earlier, old] = [0, 1, 2, 3].map(|third| samples[last * third / 3]);
     let known = time_between(old.0, new.0);
-    if known < MIN_FAST_SPAN || !(old.1 < earlier.1 && earlier.1 < later.1 && later.1 < new.1) {
+    let growth = new.1.saturating_sub(old.1);
+    let is_steady = old.1 < earlier.1 && earlier.1 < later.1 && later.1 < new.1;
+    if !is_steady || known < MIN_FAST_SPAN && growth.share_of(quota) < MIN_SHARE {
         return None;
     }
-    let rate = new.1.saturating_sub(old.1).as_f64() / known.as_secs_f64();
-    let full_in =
-        Duration::try_from_secs_f64(left.as_f64() / rate).ok().filter(|time| *time < MAX_FULL_IN)?;
+    let rate = growth.as_f64() / known.as_secs_f64();
+    let full_in = time_to_fill(quota.saturating_sub(new.1).as_f64(), rate);
+    if full_in >= MAX_FAST_FULL_IN {
+        return None;
+    }
     Some(Forecast {
         rate,
         known,

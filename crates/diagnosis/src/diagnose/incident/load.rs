@@ -13,7 +13,7 @@ use itertools::Itertools;
 use crate::advice::open_files::find_process;
 use crate::diagnose::evidence::RuleInput;
 use crate::diagnose::finding::reports::{LoadReport, TopLoad};
-use crate::diagnose::finding::{Finding, Layer, Pane};
+use crate::diagnose::finding::{Finding, Layer, MemberKey};
 use crate::diagnose::readings::{Reading, StreamedReads};
 use crate::diagnose::signals::names;
 use crate::model::host::clients::{ClientLoad, ClientName, ClientOrder};
@@ -26,7 +26,7 @@ use crate::model::{Bytes, MemberView, Sentence, sentence};
 /// The report is empty unless the finding is about a load that lasts.
 pub(super) fn find_source(input: &RuleInput<'_>, finding: &Finding) -> LoadReport {
     let mut report = LoadReport::default();
-    let Pane::Clients(order) = finding.shown_pane() else { return report };
+    let Some(order) = finding.client_order() else { return report };
     let mut top = TopLoad::default();
     if let Some((m, client)) = top_client(input, finding, order)
         && is_main_client(input, finding, client, order)
@@ -50,7 +50,7 @@ pub(super) fn find_source(input: &RuleInput<'_>, finding: &Finding) -> LoadRepor
     {
         report.observations.push(streams.describe().into());
     }
-    if finding.layer < Some(Layer::Raft) {
+    if finding.layer < Some(Layer::Raft) || finding.has_writer {
         report.top = top;
     }
     report
@@ -62,9 +62,14 @@ fn top_client<'a>(
     order: ClientOrder,
 ) -> Option<(&'a MemberView, &'a ClientLoad)> {
     let evidence = input.evidence;
-    let members = finding.rows(evidence).into_iter();
+    let members = evidence.members.iter().filter(|m| is_about(finding, &MemberKey::of(m)));
     let clients = members.flat_map(|m| evidence.known_clients(m).iter().map(move |client| (m, client)));
     clients.filter(|(_, client)| !client.is_monitoring()).max_by_key(|(_, client)| client.value(order))
+}
+
+/// An alarm is about the whole cluster.
+fn is_about(finding: &Finding, member: &MemberKey) -> bool {
+    finding.members.contains(member) || finding.has_writer && finding.members.is_empty()
 }
 
 /// The load can pause, use short connections, or go to another member. The top client is then a harmless one.
@@ -78,10 +83,8 @@ fn is_main_client(input: &RuleInput<'_>, finding: &Finding, client: &ClientLoad,
         return false;
     }
     let signals = signals_of_load(order);
-    let readings = input
-        .signals
-        .iter()
-        .filter(|r| signals.contains(&r.signal.name) && finding.members.contains(&r.member));
+    let readings =
+        input.signals.iter().filter(|r| signals.contains(&r.signal.name) && is_about(finding, &r.member));
     let whole_load = readings.map(Reading::number).fold(0.0, f64::max);
     value >= whole_load / 4.0
 }

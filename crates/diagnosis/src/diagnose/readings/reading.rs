@@ -205,7 +205,10 @@ impl Reading {
     /// Returns a value for a table, such as `>8.2 s`. `~` marks a value since the start in place of now.
     pub fn format(&self, aggregate: Aggregate) -> Option<String> {
         let (value, unit) = self.value(aggregate)?;
-        let mark = if aggregate == Aggregate::Now && self.is_since_start { "~" } else { "" };
+        // A bound is not exact anyway.
+        let is_marked =
+            aggregate == Aggregate::Now && self.is_since_start && value.accuracy != Accuracy::Below;
+        let mark = if is_marked { "~" } else { "" };
         Some(format!("{mark}{}", unit.format_quantity(value)))
     }
 

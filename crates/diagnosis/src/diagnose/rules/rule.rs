@@ -41,6 +41,7 @@ impl Past {
 /// One state or proven cause: the function that finds it, and all that is special about its findings.
 /// A row names only the fields that differ from `Rule::DEFAULT`.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the columns of a table")]
 pub struct Rule {
     pub id: RuleId,
     /// At most 13 characters. See [`Finding::label`].
@@ -63,6 +64,8 @@ pub struct Rule {
     pub(super) layer: Option<Layer>,
     /// Whether its notes are about how the cluster is set up, and not about its state now. They can wait.
     pub(super) is_about_setup: bool,
+    /// Whether its findings name the keys that fill the db. The caller then reads `Sources::last_writes`.
+    pub needs_keys: bool,
 
     /// Whether its finding, the first argument, is the cause of the second, which then becomes a part of it.
     /// Signals and logs also follow the order of [`Layer`].
@@ -102,6 +105,7 @@ impl Rule {
         role: None,
         layer: None,
         is_about_setup: false,
+        needs_keys: false,
         explains: |_, _, _| false,
         keeps_steps: false,
         is_symptom: |_, _| false,

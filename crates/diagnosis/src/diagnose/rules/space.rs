@@ -4,6 +4,7 @@ pub mod alarms;
 pub mod defragmentation;
 pub mod disk;
 pub mod fragmentation;
+pub mod growth;
 pub mod live_keys;
 pub mod quota;
 pub mod retention;

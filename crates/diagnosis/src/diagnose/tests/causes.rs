@@ -229,7 +229,7 @@ fn quota_and_keys_come_first_only_if_live_keys_are_known_to_fill_the_db() {
         };
         // The setting and the restart come before the recovery.
         expected.extend([(Basis::Conditional, None); 2]);
-        expected.push((Basis::Measured, Some(&Action::Recover)));
+        expected.push((if is_known { Basis::Conditional } else { Basis::Measured }, Some(&Action::Recover)));
         assert!(steps.starts_with(&expected), "{steps:?}");
     }
 }

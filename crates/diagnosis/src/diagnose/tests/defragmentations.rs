@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use itertools::Itertools;
 
+use crate::diagnose::history::defragmentations::DefragmentationHistory;
 use crate::diagnose::{Diagnoser, Diagnosis, RuleId, Sources, list_recent_events};
 use crate::model::cluster::defragmentation::{Defragmentation, StallSource};
-use crate::model::{ClusterEvidence, MemberState, VerdictKind};
-use crate::testing::{test_time, view_with_job, with_state};
+use crate::model::cluster::stall_forecast::ForecastSource;
+use crate::model::host::liveness::LivenessProbe;
+use crate::model::{ClusterEvidence, MemberId, MemberState, VerdictKind};
+use crate::testing::{healthy, test_time, view_with_job, with_state};
 
 pub(super) fn watch_job(interval: u64, gain_mib: u64, end: u64) -> (Diagnoser, Diagnosis) {
     let mut diagnoser = Diagnoser::default();
@@ -114,4 +117,49 @@ fn rare_job_with_an_unknown_gain_is_no_warning() {
 fn frequent_job_has_one_row_for_each_member() {
     let rows = recent_stalls(&watch_job(60, 150, 220).0, &view_with_job(220, 60, 150));
     insta::assert_snapshot!(rows);
+}
+
+#[test]
+fn stall_of_a_removed_member_is_no_forecast_for_its_successor() {
+    let view = healthy(3);
+    for (member, expected) in
+        [(view.members[1].id.unwrap(), ForecastSource::OtherMember), (MemberId(99), ForecastSource::Size)]
+    {
+        let mut history = DefragmentationHistory::default();
+        history.journal = vec![Defragmentation::new(
+            member,
+            view.at - Duration::from_mins(5),
+            view.at,
+            StallSource::Journal,
+        )];
+        assert_eq!(history.forecast(&view, &view.members[0], None).source, expected);
+    }
+}
+
+#[test]
+fn stall_of_a_non_blocking_defragmentation_is_its_blocking_time() {
+    let mut view = healthy(3);
+    let mut history = DefragmentationHistory::default();
+    let m2 = view.members[1].id.unwrap();
+    history.journal =
+        vec![Defragmentation::new(m2, view.at - Duration::from_secs(200), view.at, StallSource::Journal)];
+    view.liveness_probe = Some(LivenessProbe::KUBEADM);
+    for m in &mut view.members[..2] {
+        m.metrics_mut().has_non_blocking_defrag = true;
+    }
+    let stalls = |view: &ClusterEvidence| {
+        [0, 1, 2].map(|i| {
+            let forecast = history.forecast(view, &view.members[i], None);
+            (
+                forecast.time.as_secs(),
+                forecast.longest().as_secs(),
+                view.find_fatal_stall(&view.members[i], forecast).is_some(),
+            )
+        })
+    };
+    assert_eq!(stalls(&view), [(200, 50, false), (200, 50, false), (200, 200, true)]);
+    let metrics = view.members[1].metrics_mut();
+    metrics.defragmentation_millis = Some(200_000);
+    metrics.blocking_millis = Some(2_000);
+    assert_eq!(stalls(&view), [(200, 2, false), (200, 2, false), (200, 200, true)]);
 }

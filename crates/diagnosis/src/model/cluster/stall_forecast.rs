@@ -29,6 +29,8 @@ const MIN_SIZE: Bytes = Bytes(16 << 20);
 const MIN_SYNCS: u64 = 8;
 /// etcd commits after 10,000 keys (`defragLimit`), and bbolt calls fsync twice for a commit.
 const KEYS_PER_SYNC: u64 = 5_000;
+/// etcd 3.8 has blocked for 0.2 s of 0.8 s.
+const USUAL_STALL_PERCENT: u8 = 25;
 
 /// What a forecast is based on. The names are those of JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
@@ -52,10 +54,15 @@ pub enum ForecastSource {
 /// The most likely stall of a member at one size in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StallForecast {
+    /// The time of the whole defragmentation.
     pub time: Duration,
     /// The size that `time` is for. `None` for a measurement at an unknown size, which is not scaled.
     pub in_use: Option<Bytes>,
     pub source: ForecastSource,
+    /// The part of `time` in which the member does not respond. `None` means all of it.
+    /// With the gate `NonBlockingDefrag`, etcd copies the db in the background, and blocks only at the end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stall_percent: Option<u8>,
 }
 
 impl StallForecast {
@@ -76,7 +83,22 @@ impl StallForecast {
         let syncs = MIN_SYNCS + in_use.0 / MIN_SIZE.0 + keys / KEYS_PER_SYNC;
         let sync_time = sync.saturating_mul(u32::try_from(syncs).unwrap_or(u32::MAX));
         let time = Self::from_size(in_use).time.saturating_add(sync_time);
-        Self { time, in_use: Some(in_use), source: ForecastSource::SlowDisk }
+        Self::from_time(time, Some(in_use), ForecastSource::SlowDisk)
+    }
+
+    pub const fn from_time(time: Duration, in_use: Option<Bytes>, source: ForecastSource) -> Self {
+        Self { time, in_use, source, stall_percent: None }
+    }
+
+    /// Sets [`Self::stall_percent`] from the metrics of the member, or else from the highest of the others.
+    #[must_use]
+    pub fn with_gate_of(self, m: &MemberView, members: &[MemberView]) -> Self {
+        if !m.has_non_blocking_defrag() {
+            return self;
+        }
+        let measured =
+            measured_stall_percent(m).or_else(|| members.iter().filter_map(measured_stall_percent).max());
+        Self { stall_percent: Some(measured.unwrap_or(USUAL_STALL_PERCENT)), ..self }
     }
 
     /// Adds a time that does not depend on the size, unless a measurement has it already.
@@ -85,20 +107,16 @@ impl StallForecast {
         if self.is_measured() && self.time >= delay {
             return self;
         }
-        Self { time: self.time.saturating_add(delay), in_use: None, source: ForecastSource::SlowDisk }
+        Self { time: self.time.saturating_add(delay), in_use: None, source: ForecastSource::SlowDisk, ..self }
     }
 
     pub fn from_size(in_use: Bytes) -> Self {
-        Self {
-            time: seconds(bytes_to_copy(in_use) / USUAL_RATE),
-            in_use: Some(in_use),
-            source: ForecastSource::Size,
-        }
+        Self::from_time(seconds(bytes_to_copy(in_use) / USUAL_RATE), Some(in_use), ForecastSource::Size)
     }
 
     /// Returns the measurement of a finished step, for the other members of its operation.
     pub const fn from_step(time: Duration, in_use: Bytes) -> Self {
-        Self { time, in_use: Some(in_use), source: ForecastSource::OtherMember }
+        Self::from_time(time, Some(in_use), ForecastSource::OtherMember)
     }
 
     /// Members usually have the same kind of disk, so the slowest of them says more than the size.
@@ -122,7 +140,7 @@ impl StallForecast {
             StallSource::Log => ForecastSource::Log,
             StallSource::Metrics | StallSource::Polls => ForecastSource::Metrics,
         };
-        let forecast = Self { time: last.stall, in_use: last.after, source };
+        let forecast = Self::from_time(last.stall, last.after, source);
         // A short stall of a much smaller db says nothing about this one.
         if forecast.is_of_much_smaller_db(in_use) && last.stall < Self::from_size(in_use).time {
             return None;
@@ -147,7 +165,9 @@ impl StallForecast {
         let Some(in_use) = in_use.or_else(|| finished.last()?.in_use) else { return self };
         let own = self.scale(in_use);
         match finished.iter().map(|step| step.scale(in_use)).max_by_key(|step| step.time) {
-            Some(other) if other.time > own.time || own.source == ForecastSource::Size => other,
+            Some(other) if other.time > own.time || own.source == ForecastSource::Size => {
+                Self { stall_percent: own.stall_percent, ..other }
+            }
             _ => own,
         }
     }
@@ -166,14 +186,18 @@ impl StallForecast {
         !matches!(self.source, ForecastSource::Size | ForecastSource::SlowDisk)
     }
 
-    /// Returns the lower end of the range.
+    fn stall(self) -> Duration {
+        self.stall_percent.map_or(self.time, |percent| self.time / 100 * percent.min(100).into())
+    }
+
+    /// Returns the lower end of the range of the stall.
     pub fn shortest(self) -> Duration {
-        if self.is_measured() { self.time } else { self.time / 2 }
+        if self.is_measured() { self.stall() } else { self.stall() / 2 }
     }
 
     /// Returns the upper end of the range. A guess can be wrong by a factor of two.
-    pub const fn longest(self) -> Duration {
-        if self.is_measured() { self.time } else { self.time.saturating_mul(2) }
+    pub fn longest(self) -> Duration {
+        if self.is_measured() { self.stall() } else { self.stall().saturating_mul(2) }
     }
 
     /// Returns a text such as `about 17 s` or `11 to 43 s`.
@@ -224,6 +248,12 @@ fn last_defragmentation(
 /// A time in the future comes from a wrong clock, and expires too.
 fn has_expired(old: &Defragmentation, now: Option<Timestamp>) -> bool {
     now.is_some_and(|now| now.duration_since(old.from).unsigned_abs() > MAX_MEASUREMENT_AGE)
+}
+
+fn measured_stall_percent(m: &MemberView) -> Option<u8> {
+    let metrics = m.metrics.as_ref().filter(|metrics| metrics.has_non_blocking_defrag)?;
+    let all = metrics.defragmentation_millis.filter(|millis| *millis > 0)?;
+    u8::try_from(metrics.blocking_millis?.saturating_mul(100).div_ceil(all).min(100)).ok()
 }
 
 fn bytes_to_copy(in_use: Bytes) -> f64 {
@@ -347,7 +377,7 @@ mod tests {
         let in_use = Bytes(1 << 30);
         let [fast, slow] = [1, 60].map(|time| StallForecast::from_step(Duration::from_secs(time), in_use));
         for source in [ForecastSource::Size, ForecastSource::SlowDisk, ForecastSource::Log] {
-            let own = StallForecast { time: Duration::from_secs(10), in_use: Some(in_use), source };
+            let own = StallForecast::from_time(Duration::from_secs(10), Some(in_use), source);
             assert_eq!(
                 own.update(Some(in_use), &[fast]),
                 if source == ForecastSource::Size { fast } else { own }

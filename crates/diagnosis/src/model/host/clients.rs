@@ -1,8 +1,10 @@
 //! The clients of a member, and their traffic.
 
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
+use super::usage::ConsumerName;
 use crate::model::{Bytes, UntrustedText};
 
 /// The other end of some connections to the client port.
@@ -52,6 +54,29 @@ pub struct ClientLoad {
     pub total: Bytes,
     /// Bytes that wait in the kernel until the client reads them.
     pub unsent: Bytes,
+    pub details: ClientDetails,
+}
+
+/// What the page of a client shows beyond its load.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClientDetails {
+    /// `None` unless the client is a process of this host, and is connected.
+    pub process: Option<Arc<ClientProcess>>,
+    /// The client's end of its first connections, each with its bytes in both directions.
+    pub sockets: Vec<(SocketAddr, Bytes)>,
+}
+
+/// It has no argument except the script, because an argument can be a password.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClientProcess {
+    /// The path of its executable.
+    pub program: Option<UntrustedText>,
+    /// The file that an interpreter runs.
+    pub script: Option<UntrustedText>,
+    /// The script of the process that has started it.
+    pub parent_script: Option<UntrustedText>,
+    /// Its service, pod or container.
+    pub group: Option<ConsumerName>,
 }
 
 /// A value by which clients are compared.

@@ -89,18 +89,26 @@ pub struct Consumer {
     pub memory_limit: Option<Bytes>,
 }
 
+impl fmt::Display for ConsumerName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Pod { namespace, name } => write!(f, "pod {namespace}/{name}"),
+            Self::UnnamedPod(uid) => write!(f, "pod {uid}"),
+            Self::Container(name) => write!(f, "container {name}"),
+            Self::Service(name) => write!(f, "{name}"),
+            Self::Process(name) => write!(f, "program {name}"),
+            Self::Etcd(pid) => write!(f, "etcd (pid {pid})"),
+            Self::Kernel => f.write_str("the kernel"),
+            Self::Etcdtop => f.write_str("this etcdtop"),
+        }
+    }
+}
+
 impl fmt::Display for Consumer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.name, self.pid) {
-            (ConsumerName::Pod { namespace, name }, _) => write!(f, "pod {namespace}/{name}"),
-            (ConsumerName::UnnamedPod(uid), _) => write!(f, "pod {uid}"),
-            (ConsumerName::Container(name), _) => write!(f, "container {name}"),
-            (ConsumerName::Service(name), _) => write!(f, "{name}"),
             (ConsumerName::Process(name), Some(pid)) => write!(f, "{name} (pid {pid})"),
-            (ConsumerName::Process(name), None) => write!(f, "program {name}"),
-            (ConsumerName::Etcd(pid), _) => write!(f, "etcd (pid {pid})"),
-            (ConsumerName::Kernel, _) => f.write_str("the kernel"),
-            (ConsumerName::Etcdtop, _) => f.write_str("this etcdtop"),
+            (name, _) => name.fmt(f),
         }
     }
 }

@@ -10,7 +10,7 @@ use unicode_width::UnicodeWidthStr;
 
 use super::named_member::{DEFAULT_MEMBER_NAME, MemberGroup, NamedMember};
 use super::printable;
-use crate::model::UntrustedText;
+use crate::model::{MemberKey, UntrustedText};
 
 const MEMBER_NOUN: &str = "member ";
 
@@ -321,6 +321,11 @@ impl Sentence {
     /// Returns each member once, in the order of the sentence.
     pub fn members(&self) -> impl Iterator<Item = &NamedMember> {
         self.parts.iter().flat_map(Part::named_members).unique_by(|&m| &m.key)
+    }
+
+    /// Returns whether the first member that it names is this one.
+    pub fn is_about(&self, member: &MemberKey) -> bool {
+        self.members().next().is_some_and(|named| named.key == *member)
     }
 
     pub(in crate::model) fn members_mut(&mut self) -> impl Iterator<Item = &mut NamedMember> {

@@ -57,7 +57,7 @@ fn rolling_defragmentation_can_compact_first() {
     let mut s = prod(healthy(3), 9 * GIB);
     press(&mut s, "D");
     assert!(!has_step(&s, StepKind::Compact));
-    press(&mut s, "down space");
+    press(&mut s, "down down down down space");
     assert_eq!((dialog(&s).focus, dialog(&s).keep()), (PlanField::CompactFirst, Some(1_000)));
     press(&mut s, "down 7");
     let revision = Revision(s.newest().evidence().revision.unwrap().0 - 7);

@@ -95,6 +95,9 @@ fn recovered() -> State {
     s
 }
 
+/// The other two steps are about auto-compaction.
+const RECOVER_ONLY: [Option<&Action>; 3] = [Some(&Action::Recover), None, None];
+
 fn step_actions(finding: &Finding) -> Vec<Option<&Action>> {
     finding.next.steps().iter().map(|step| step.action()).collect()
 }
@@ -105,10 +108,10 @@ fn alarm_that_returns_after_a_recovery_gets_the_same_finding_as_in_a_command() {
     let recovered_at = Some(s.shown.data_time);
     // The next view is older than the end.
     poll(&mut s, 1, full());
-    assert_eq!(step_actions(&s.shown.findings()[0]), [Some(&Action::Recover)]);
+    assert_eq!(step_actions(&s.shown.findings()[0]), RECOVER_ONLY);
     assert!(s.shown.operations.on_screen(Screen::Overview).is_some());
     poll(&mut s, 4, full());
-    let expected = [Some(&Action::ShowWriters), None, None, None, Some(&Action::Recover)];
+    let expected = [Some(&Action::ShowWriters), None, None, None, Some(&Action::Recover), None, None];
     assert_eq!(step_actions(&s.shown.findings()[0]), expected, "first the cause");
     assert!(s.shown.operations.on_screen(Screen::Overview).is_none(), "the success is not on screen");
     assert!(s.shown.operations.follow_up.recovery_plan.is_some());
@@ -121,7 +124,7 @@ fn alarm_that_returns_after_a_recovery_gets_the_same_finding_as_in_a_command() {
     assert_eq!(parts(&Diagnoser::default().observe(&input).findings()[0]), parts(&s.shown.findings()[0]));
 
     poll(&mut s, 3_602, full());
-    assert_eq!(step_actions(&s.shown.findings()[0]), [Some(&Action::Recover)]);
+    assert_eq!(step_actions(&s.shown.findings()[0]), RECOVER_ONLY);
 }
 
 #[test]
@@ -133,7 +136,7 @@ fn member_that_has_missed_the_recovery_needs_only_another_one() {
     }
     view.members[0].status.as_mut().unwrap().db_size_in_use = Some(Bytes(1 << 20));
     poll(&mut s, 4, view);
-    assert_eq!(step_actions(&s.shown.findings()[0]), [Some(&Action::Recover)]);
+    assert_eq!(step_actions(&s.shown.findings()[0]), RECOVER_ONLY);
 }
 
 fn run_to_end(s: &mut State, request: &PlanRequest, outcome: OperationOutcome) {

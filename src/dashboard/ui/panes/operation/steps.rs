@@ -90,6 +90,12 @@ fn describe(step: &StepProgress) -> StyledLine {
 
 /// Returns a text such as `1.9 s of ~2 s`, `~2 s` before the step and `2.1 s` after it.
 fn stall(step: &StepProgress) -> StyledLine {
+    // Nothing shows when the stall of a non-blocking defragmentation starts.
+    if let Some(forecast) = step.forecast.filter(|forecast| forecast.stall_percent.is_some())
+        && !step.is_ended()
+    {
+        return format!("~{}", short_duration(forecast.longest())).into();
+    }
     let estimate =
         step.action.defragmented_member().and(step.estimate).map(|e| format!("~{}", short_duration(e)));
     value(match (&step.state, step.silence().map(latency), estimate) {

@@ -13,6 +13,7 @@
 //!
 //! If the alarm is back within an hour of a recovery, a second one alone would end like the first. So the steps
 //! start with the cause: live keys from half of the quota on (1), or else the client that writes (3).
+//! They also start with that client if it would fill the db again within minutes (`growth.rs`).
 //!
 //! **NOSPACE** while no db is known to be that full:
 //! 1. A member that has raised the alarm does not respond: defragment it first, when it responds again.
@@ -24,6 +25,7 @@
 
 use std::time::Duration;
 
+use super::growth::{self, Refill};
 use super::live_keys;
 use super::quota::{
     QUOTA_SETTINGS, QuotaUse, advise_on_space, describe_free_pages, describe_sizes, full_db, is_write_load,
@@ -39,7 +41,6 @@ use crate::diagnose::finding::{Finding, FindingKind, Layer, Pane, RuleId};
 use crate::diagnose::rules::rule::{FindingCollector, Past, Rule};
 use crate::model::cluster::MOSTLY_IN_USE;
 use crate::model::cluster::hashes::{HashCheck, HashCheckResult};
-use crate::model::cluster::stall_forecast::StallForecast;
 use crate::model::log::Cause;
 use crate::model::units::{age, time_between};
 use crate::model::{Alarm, AlarmKind, ClusterView, MemberGroup, Part, Sentence, Severity, sentence};
@@ -77,6 +78,7 @@ pub const RULES: &[Rule] = &[
         past: Past::Sentence("NOSPACE was raised"),
         pane: Pane::Sizes(PercentOfQuota(100)),
         find: no_space,
+        needs_keys: true,
         settings: QUOTA_SETTINGS,
         kind: FindingKind::Alarm(AlarmKind::NoSpace),
         explains: no_space_explains,
@@ -155,6 +157,13 @@ fn no_space(input: &RuleInput<'_>, found: &mut FindingCollector) {
         Some(db) => advise_on_full_db(input, &db),
         None => NoSpaceAdvice { effect: PUTS_FAIL.into(), next: advise_without_full_db(evidence) },
     };
+    let refill = full_db(evidence).and_then(|db| Refill::find(input, db.quota));
+    if let Some(refill) = refill
+        && next.action() != Some(&Action::ShowWriters)
+    {
+        let stop = find_writer().then(Change::new("stop or throttle it").measured());
+        next = if refill.is_urgent() { stop.then(next) } else { next.then(stop) };
+    }
     let recovers = next.steps().iter().any(|step| step.action() == Some(&Action::Recover));
     let fatal_stall = if recovers { find_fatal_stall(input) } else { None };
     if let Some(FatalStall { is_certain, .. }) = fatal_stall {
@@ -168,8 +177,22 @@ fn no_space(input: &RuleInput<'_>, found: &mut FindingCollector) {
         next = next.then(ignore_probe(Some("recover nospace")));
     }
     let again = if has_returned(input) { " again" } else { "" };
-    let line = sentence!("NOSPACE raised{again} by {}: {}", &raisers, effect);
+    let mut line = sentence!("NOSPACE raised{again} by {}: {}", &raisers, effect);
+    let writes = growth::last_writes(input);
+    if let Some(writer) = writes.as_ref().and_then(|writes| writes.writer.as_ref()) {
+        line = line.with_detail("; ", format!("last written by {writer}"));
+    }
     let finding = found.add(Severity::Critical, None, line, next);
+    if let Some(refill) = refill.map(Refill::describe) {
+        finding.has_writer = true;
+        finding.observations.push(refill.clone());
+        finding.recovery_warnings.push(refill.with_detail(". ", "Stop or throttle the client that writes"));
+    }
+    if input.sources.size_estimate.is_some() && live_keys::fill_db(input) {
+        let warning = "live keys seem to fill the db: unless you have deleted some, this frees little";
+        finding.recovery_warnings.push(warning.into());
+    }
+    finding.extend_evidence(writes.map(|writes| writes.evidence));
     if let Some(FatalStall { problem, .. }) = fatal_stall {
         finding.add_evidence(problem);
     }
@@ -194,12 +217,10 @@ struct FatalStall {
 
 fn find_fatal_stall(input: &RuleInput<'_>) -> Option<FatalStall> {
     let evidence = input.evidence;
-    let history = &input.history.defragmentations;
-    let past = [history.list(evidence), history.journal.clone()].concat();
     let is_compacted = evidence.revision.is_some() && evidence.compact_revision >= evidence.revision;
     let mut found = None;
     for m in evidence.voters().filter(|m| m.state.is_responding()) {
-        let forecast = StallForecast::new(m, &past, None);
+        let forecast = input.history.defragmentations.forecast(evidence, m, None);
         let Some(problem) = evidence.find_fatal_stall(m, forecast) else { continue };
         if is_compacted || evidence.is_stall_fatal_after_compaction(m, forecast) {
             return Some(FatalStall { problem, is_certain: true });
@@ -228,9 +249,12 @@ fn advise_on_full_db(input: &RuleInput<'_>, db: &QuotaUse<'_>) -> NoSpaceAdvice 
     let next = if can_only_user_free_space {
         free_space.then(Change::new("disarm the alarm").measured())
     } else if has_returned(input) {
-        let find = harmless!("find the client that writes so much").by_action(Action::ShowWriters);
-        let limit = Change::new("throttle it or delete its keys, or raise the quota").measured();
-        find.then(input.evidence.quota_advice(limit)).then(recover_step())
+        let text = match live_keys::are_old_revisions_measured(input) {
+            Some(_) => "stop or throttle it, or raise the quota",
+            None => "throttle it or delete its keys, or raise the quota",
+        };
+        let limit = Change::new(text).measured();
+        find_writer().then(input.evidence.quota_advice(limit)).then(recover_step())
     } else if free_pages.is_some() {
         Change::new("compact if needed, defragment, then disarm the alarm")
             .by_action(Action::Recover)
@@ -238,11 +262,33 @@ fn advise_on_full_db(input: &RuleInput<'_>, db: &QuotaUse<'_>) -> NoSpaceAdvice 
     } else {
         recover_step()
     };
-    let effect = match free_pages {
-        Some(cause) => sentence!("puts fail; {}", cause),
-        None => PUTS_FAIL.into(),
+    let mut effect = match free_pages {
+        Some(cause) => with_last_writes(input, sentence!("puts fail; {}", cause)),
+        None => describe_old_revisions(input).unwrap_or(PUTS_FAIL.into()),
     };
+    if input.sources.size_estimate.is_some()
+        && let Some(compaction) = retention::describe(input)
+    {
+        effect = effect.with_detail("; ", compaction);
+    }
     NoSpaceAdvice { effect, next }
+}
+
+fn with_last_writes(input: &RuleInput<'_>, effect: Sentence) -> Sentence {
+    let Some(writes) = growth::last_writes(input) else { return effect };
+    effect.with_detail("; ", format!("the last writes went to {}", writes.prefix))
+}
+
+fn describe_old_revisions(input: &RuleInput<'_>) -> Option<Sentence> {
+    if live_keys::are_old_revisions_measured(input)? {
+        return Some(with_last_writes(input, "puts fail; old revisions fill the db".into()));
+    }
+    let prefix = growth::last_writes(input).map_or_default(|writes| format!(" of {}", writes.prefix));
+    Some(sentence!("puts fail; old revisions{prefix} seem to fill it"))
+}
+
+fn find_writer() -> NextStep {
+    harmless!("find the client that writes so much").by_action(Action::ShowWriters)
 }
 
 /// Returns `None` unless live keys or a long retention fill the db. Then a recovery alone does not help for
@@ -262,14 +308,13 @@ fn advise_on_too_much_data(input: &RuleInput<'_>, db: &QuotaUse<'_>) -> Option<N
             }
             return Some(NoSpaceAdvice { effect, next });
         }
-        let next = keys.advice(input).then(live_keys::recover());
+        let recover = if keys.is_known { live_keys::recover_after_deletion() } else { live_keys::recover() };
+        let next = keys.advice(input).then(recover);
         return Some(NoSpaceAdvice { effect: sentence!("puts fail; {}", keys.cause), next });
     }
     let LongRetention { cause, remedy } = retention::find(input)?;
-    Some(NoSpaceAdvice {
-        effect: sentence!("puts fail; {cause}, which is too much"),
-        next: live_keys::recover().then(remedy.measured()),
-    })
+    let effect = with_last_writes(input, sentence!("puts fail; {cause}, which is too much"));
+    Some(NoSpaceAdvice { effect, next: live_keys::recover().then(remedy.measured()) })
 }
 
 fn advise_without_full_db(view: &ClusterView) -> NextStep {

@@ -88,7 +88,8 @@ fn repeated(input: &RuleInput<'_>, found: &mut FindingCollector) {
     let all = input.history.defragmentations.list(evidence);
     let mut members = Vec::new();
     let mut stalls = Vec::<&Defragmentation>::new();
-    for m in &evidence.members {
+    // The history has the whole time of a defragmentation, which says little about a non-blocking one.
+    for m in evidence.members.iter().filter(|m| !m.has_non_blocking_defrag()) {
         if let Some(series) = m.id.and_then(|id| find_series(&all, id, evidence.at)) {
             members.push(m);
             stalls.extend(series);

@@ -21,7 +21,7 @@ use crate::diagnose::evidence::RuleInput;
 use crate::model::keys::{KeyGroup, KeyLevel, KeySizes, SizeEstimate};
 use crate::model::text::shortened;
 use crate::model::units::{percent, thousands};
-use crate::model::{Bytes, Ordered, Revision};
+use crate::model::{Bytes, MemberView, Ordered, Revision};
 
 /// From this share of the bytes on, a compaction frees too little.
 const FULL_SHARE: f64 = 0.8;
@@ -60,6 +60,11 @@ pub fn recover() -> NextStep {
     Change::new("compact, defragment and disarm").by_action(Action::Recover).measured()
 }
 
+/// Like [`recover`], for a db in which a recovery alone frees too little.
+pub fn recover_after_deletion() -> NextStep {
+    Change::from(recover()).only_if("when you have made room")
+}
+
 /// Returns `None` if a compaction may free enough of `in_use`.
 pub fn find(input: &RuleInput<'_>, in_use: Bytes) -> Option<LiveKeys> {
     // After a later write, the keys may be gone.
@@ -75,6 +80,24 @@ pub fn find(input: &RuleInput<'_>, in_use: Bytes) -> Option<LiveKeys> {
         return from_estimate(input, estimate, in_use);
     }
     from_counts(input, in_use)
+}
+
+/// Returns whether live keys fill the fullest db, or seem to.
+pub(crate) fn fill_db(input: &RuleInput<'_>) -> bool {
+    let in_use = input.evidence.responding().filter_map(MemberView::in_use).max();
+    in_use.is_some_and(|in_use| find(input, in_use).is_some())
+}
+
+/// Returns `None` unless the sizes of the keys leave most of the db to old revisions. `false` means an estimate.
+pub(crate) fn are_old_revisions_measured(input: &RuleInput<'_>) -> Option<bool> {
+    if fill_db(input) || input.evidence.old_revisions() == 0 {
+        return None;
+    }
+    if let Some(sizes) = input.current_sizes().filter(|sizes| Some(sizes.revision) >= input.evidence.revision)
+    {
+        return if sizes.total.old > sizes.total.live { Some(true) } else { None };
+    }
+    input.sources.size_estimate.map(|_| false)
 }
 
 fn from_estimate(input: &RuleInput<'_>, estimate: &SizeEstimate, in_use: Bytes) -> Option<LiveKeys> {
@@ -125,7 +148,7 @@ fn describe_groups<'a>(
 
 /// Returns the number of live keys if there are few old revisions.
 /// The counts cannot show that these are large.
-pub(crate) fn count_if_most(input: &RuleInput<'_>) -> Option<u64> {
+fn count_if_most(input: &RuleInput<'_>) -> Option<u64> {
     let keys = input.fresh_metrics().filter_map(|sample| sample.keys).max()?;
     let (kept, compact_revision) = input.kept_revisions()?;
     // Before the first compaction, the kept revisions include the one that has created each key.

@@ -16,8 +16,8 @@
 
 use itertools::Itertools;
 
-use super::live_keys;
 use super::retention::{self, FULL_IN_USE, LongRetention};
+use super::{growth, live_keys};
 use crate::advice::change::{Change, harmless};
 use crate::advice::guide::{RAISE_QUOTA, make_room};
 use crate::advice::next_step::{Action, NextStep};
@@ -75,6 +75,7 @@ pub const RULES: &[Rule] = &[
         onset: Onset::Delayed,
         pane: Pane::Sizes(PercentOfQuota(100)),
         find: quota_soon,
+        needs_keys: true,
         settings: QUOTA_SETTINGS,
         explains: |_, effect, _| is_write_load(effect),
         is_hidden: is_hidden_by_alarm,
@@ -215,7 +216,14 @@ fn quota_soon(input: &RuleInput<'_>, found: &mut FindingCollector) {
     if filling.len() < evidence.responding().count() {
         line.push(Part::place(evidence, filling.iter().map(|(m, _)| *m)));
     }
-    line.push(format!(": it grows by {}", earliest.describe_rate()));
+    let writes = growth::last_writes(input);
+    line.push(match &writes {
+        Some(writes) => format!(": {} adds {}", writes.prefix, earliest.describe_rate()),
+        None => format!(": it grows by {}", earliest.describe_rate()),
+    });
+    if let Some(writer) = writes.as_ref().and_then(|writes| writes.writer.as_ref()) {
+        line = line.with_detail("; ", format!("written by {writer}"));
+    }
     let next = harmless!("see the top writers")
         .by_action(Action::ShowWriters)
         .then(Change::new("compact").only_if("if they overwrite keys and nothing compacts"))
@@ -223,6 +231,8 @@ fn quota_soon(input: &RuleInput<'_>, found: &mut FindingCollector) {
     let finding = found.add(Severity::Warning, None, line, next);
     finding.measurement =
         Some(Measurement::new(earliest.full_in.as_secs_f64(), AHEAD, Unit::AgeSeconds).lower_is_worse());
+    finding.has_writer = true;
+    finding.extend_evidence(writes.map(|writes| writes.evidence));
     for (m, growth) in &filling {
         finding.members.push(MemberKey::of(m));
         finding.add_evidence(sentence!("{}: {}", m, growth.describe()));

@@ -48,6 +48,37 @@ pub fn configured(input: &RuleInput<'_>) -> Option<Retention> {
         .find_map(|m| input.evidence.known_host(m)?.flags.as_ref().ok()?.retention(minor_of(m)))
 }
 
+/// Returns whether a member of this host has no auto-compaction, and no API server is known to compact.
+pub(crate) fn is_off(input: &RuleInput<'_>) -> bool {
+    let is_off_on = |m| {
+        let flags = input.evidence.known_host(m).and_then(|host| host.flags.as_ref().ok());
+        flags.is_some_and(|flags| !flags.has_auto_compaction(minor_of(m)))
+    };
+    !has_api_server(input) && input.evidence.members.iter().any(is_off_on)
+}
+
+/// Says whether etcd compacts by itself. `None` if nothing is known about that.
+pub(crate) fn describe(input: &RuleInput<'_>) -> Option<String> {
+    if let Some(retention) = configured(input) {
+        return Some(describe_retention(retention));
+    }
+    if is_off(input) {
+        return Some("auto-compaction is off".into());
+    }
+    if let Some(at) = input.fresh_metrics().filter_map(|sample| sample.compacted_at).max() {
+        return Some(format!("last compaction {} ago", age(time_between(at, input.evidence.at))));
+    }
+    let (_, compact_revision) = input.kept_revisions()?;
+    if compact_revision.0 <= 0 { Some("never compacted".into()) } else { None }
+}
+
+fn describe_retention(retention: Retention) -> String {
+    match retention {
+        Retention::Period(time) => format!("auto-compaction keeps {}", age(time)),
+        Retention::Revisions(count) => format!("auto-compaction keeps {} revisions", thousands(count)),
+    }
+}
+
 /// Returns the share of the quota that is in use, if most revisions in the db are old ones.
 pub(crate) fn share_of_old_revisions(input: &RuleInput<'_>) -> Option<f64> {
     let (kept, _) = input.kept_revisions()?;
@@ -91,10 +122,7 @@ pub fn find(input: &RuleInput<'_>) -> Option<LongRetention> {
     let share = share_of_old_revisions(input)?;
     let (kept, _) = input.kept_revisions()?;
     let retention = configured(input)?;
-    let cause = match retention {
-        Retention::Period(time) => format!("auto-compaction keeps {}", age(time)),
-        Retention::Revisions(count) => format!("auto-compaction keeps {} revisions", thousands(count)),
-    };
+    let cause = describe_retention(retention);
     let remedy = input.evidence.change_setting(&suggest(input, retention, kept, share)?);
     Some(LongRetention { cause, remedy })
 }

@@ -3,17 +3,19 @@
 //! It applies if more than 100,000 revisions are kept, or old revisions fill the db. There is no finding if:
 //! - a compaction ran in the last 75 min, because many revisions are then normal;
 //! - the configured retention explains them;
-//! - NOSPACE is raised, and there are far fewer old revisions than keys, so a compaction frees little.
+//! - NOSPACE is raised, and live keys fill the db, so a compaction frees little.
 //!
 //! More than 100,000 revisions are a warning when nothing was compacted for 75 min, or for 25 h if all
 //! members have restarted since the last compaction. Everything else is a note. A member of this host also
 //! gets a note if both its settings and those of the API server turn compaction off.
+//! After a recovery from NOSPACE, a note stays until something is known to compact, and for 25 h at most.
 //!
 //! Example: 500,000 revisions are kept, and the last compaction was 3 h ago. That is a warning.
 //! With `--auto-compaction-retention=24h` there is no finding.
 
 use std::time::Duration;
 
+use super::quota::describe_free_pages;
 use super::{live_keys, retention};
 use crate::advice::change::{Change, harmless};
 use crate::advice::next_step::NextStep;
@@ -56,7 +58,34 @@ const MAX_FIRST_COMPACTION_AGE: Duration = Duration::from_hours(25);
 
 fn old_revisions(input: &RuleInput<'_>, found: &mut FindingCollector) {
     compaction_off(input, found);
+    if input.evidence.has_no_space() && live_keys::fill_db(input) {
+        return;
+    }
     pile_up(input, found);
+    if found.list.is_empty() {
+        after_recovery(input, found);
+    }
+}
+
+/// The compaction of the recovery has hidden the cause, and has not removed it.
+fn after_recovery(input: &RuleInput<'_>, found: &mut FindingCollector) {
+    let Some(recovered_at) = input.history.no_space_recovered_at else { return };
+    if time_between(recovered_at, input.evidence.at) > MAX_FIRST_COMPACTION_AGE
+        || retention::has_api_server(input)
+        || retention::configured(input).is_some()
+    {
+        return;
+    }
+    let is_off = retention::is_off(input);
+    // A restart may have set the flag.
+    let may_be_on =
+        input.fresh_metrics().any(|sample| sample.compacted_at.max(sample.started_at) > Some(recovered_at));
+    if may_be_on && !is_off {
+        return;
+    }
+    let cause = if is_off { "auto-compaction is off" } else { "no auto-compaction is known" };
+    let line = format!("{cause}, so NOSPACE can return");
+    found.add(Severity::Note, None, line, advise_on_compactions(input)).key.subject = Some("recovery".into());
 }
 
 fn pile_up(input: &RuleInput<'_>, found: &mut FindingCollector) {
@@ -68,9 +97,6 @@ fn pile_up(input: &RuleInput<'_>, found: &mut FindingCollector) {
     }
     let Some(uncompacted_for) = time_without_compaction(input, compact_revision) else { return };
     if is_as_configured(input, kept, uncompacted_for) {
-        return;
-    }
-    if input.evidence.has_no_space() && live_keys::count_if_most(input).is_some() {
         return;
     }
     let max_age = max_compaction_age(input, compact_revision);
@@ -99,7 +125,12 @@ fn pile_up(input: &RuleInput<'_>, found: &mut FindingCollector) {
 }
 
 fn is_full_of_old_revisions(input: &RuleInput<'_>) -> bool {
-    retention::share_of_old_revisions(input).is_some_and(|share| share >= retention::full_share(input))
+    // A few large keys that are overwritten can fill a db that has many small ones.
+    let is_measured = input.evidence.has_no_space()
+        && describe_free_pages(input).is_none()
+        && live_keys::are_old_revisions_measured(input).is_some();
+    is_measured
+        || retention::share_of_old_revisions(input).is_some_and(|share| share >= retention::full_share(input))
 }
 
 /// Returns whether the auto-compaction is meant to keep these revisions.

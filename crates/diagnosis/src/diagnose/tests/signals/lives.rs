@@ -12,7 +12,7 @@ use crate::diagnose::host_rows::{Topic, host_rows};
 use crate::diagnose::tests::describe;
 use crate::diagnose::tests::history::{always, at, ms};
 use crate::diagnose::{Diagnoser, Diagnosis, Finding, LifeStage, RuleId, Sources};
-use crate::model::host::clients::{ClientLoad, ClientName};
+use crate::model::host::clients::{ClientDetails, ClientLoad, ClientName};
 use crate::model::metrics::totals::ClusterTotals;
 use crate::model::{Bytes, ClusterEvidence, MemberState, Severity, VerdictKind};
 use crate::testing::{usage_with_writer, with_host, with_state};
@@ -215,6 +215,7 @@ fn ended_load_keeps_the_client_of_its_own_time() {
             writes: None,
             total: Bytes(0),
             unsent: Bytes(0),
+            details: ClientDetails::default(),
         };
         view.of_mut(1).clients = Some(Arc::new(Ok(vec![client])));
     });
@@ -237,6 +238,7 @@ fn load_row_has_its_top_client_unless_a_finding_names_that_client() {
                 writes: Some(Bytes(0)),
                 total: Bytes(0),
                 unsent: Bytes(0),
+                details: ClientDetails::default(),
             };
             view.of_mut(index).clients = Some(Arc::new(Ok(vec![client])));
         }
@@ -369,6 +371,7 @@ fn client_with_many_connections_is_looked_for_on_its_own_host() {
             writes: None,
             total: Bytes(0),
             unsent: Bytes(0),
+            details: ClientDetails::default(),
         };
         view.of_mut(1).clients = Some(Arc::new(Ok(vec![client])));
     });
