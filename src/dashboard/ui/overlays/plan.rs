@@ -253,6 +253,10 @@ fn step_rows(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine
             fit_titles(steps.collect(), columns)
         }
     };
+    // The reason of a blocked plan names the members that are down.
+    if plan.refusal().is_some() {
+        return rows;
+    }
     let listed = dialog.selectable_members();
     for text in plan.skipped.iter().filter(|text| !listed.iter().any(|m| text.is_about(&MemberKey::of(m)))) {
         let line = if plan.steps.is_empty() && listed.is_empty() {

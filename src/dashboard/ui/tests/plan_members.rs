@@ -65,8 +65,8 @@ fn blocked_dialog_has_one_reason_and_a_key_that_shows_the_cause() {
         let mut s = state(&[healthy(3), view]);
         press(&mut s, key);
         let shown = text(&mut s, 120, 40);
-        let counts = ["blocked:", "press esc, then e:", "$ etcdtop"].map(|text| shown.matches(text).count());
-        assert_eq!(counts, [1, 1, 0], "{shown}");
+        let texts = ["blocked:", "press esc, then e:", "$ etcdtop", "│ skipped: "];
+        assert_eq!(texts.map(|text| shown.matches(text).count()), [1, 1, 0, 0], "{shown}");
         press(&mut s, "esc e");
         assert!(matches!(s.overlay, Some(Overlay::Explain { under: None, .. })));
     }
