@@ -205,13 +205,14 @@ async fn dashboard_shows_latencies() {
             s.lines().any(|l| l.contains("fsync") && l.matches(" ms").count() > 1 && !l.contains("grep"))
         });
         p.keys("e");
-        p.wait("Findings and values");
+        p.wait("V glossary");
+        p.keys("V");
+        p.wait("Values on this screen");
         p.resize(120, 200);
         p.wait_until("the larger screen", |s| s.lines().skip(40).any(|line| line.contains('│')));
-        p.wait("VALUES ON");
         p.wait("wal_fsync_duration_seconds");
         p.keys("\u{1b}");
-        p.wait_until("the signals", |s| s.contains(" unusual") && !s.contains("VALUES ON"));
+        p.wait_until("the signals", |s| s.contains(" unusual") && !s.contains("Values on this screen"));
     })
     .await
     .unwrap();
