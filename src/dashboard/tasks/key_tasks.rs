@@ -41,7 +41,7 @@ pub(crate) struct KeyTasks {
     location: Option<(KeyGroup, TaskGroup)>,
     watch: Option<TaskGroup>,
     sizes: TaskGroup,
-    /// Whether NOSPACE was raised at its start, and the task.
+    /// The task that reads what fills the db. The flag is true if it was started under NOSPACE.
     growth: Option<(bool, TaskGroup)>,
     /// Older counts are not used again.
     refreshed_at: Timestamp,

@@ -1,7 +1,8 @@
 //! Finds the program, the script and the service of a client on this host.
 //!
 //! An argument can be a password. So only the script of an interpreter is taken: its first argument that is not an
-//! option, if that follows only well-known options, and has the extension of a script or gives the process its name.
+//! option. Only well-known options may come before it. It must have the extension of a script, or be the name of
+//! the process.
 //!
 //! Example: `python3 -u /opt/sync.py --password x` has the script `/opt/sync.py`. `python3 -c CODE a.py` has none.
 

@@ -37,7 +37,7 @@ pub struct KeyData {
     pub errors: BTreeMap<KeyQuery, String>,
 }
 
-/// What was read for a finding about a db that is full, or grows quickly. It is not recorded.
+/// The key sizes and the last writes of a db that is full or grows quickly. Recordings do not have them.
 #[derive(Clone, Debug, Default)]
 pub struct KeyGrowth {
     /// Only read under NOSPACE.

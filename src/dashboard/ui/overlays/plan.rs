@@ -253,7 +253,7 @@ fn step_rows(state: &State, dialog: &PlanDialog, columns: u16) -> Vec<StyledLine
             fit_titles(steps.collect(), columns)
         }
     };
-    // The reason of a blocked plan names the members that are down.
+    // A blocked dialog shows one reason, so it does not list the skipped members.
     if plan.refusal().is_some() {
         return rows;
     }

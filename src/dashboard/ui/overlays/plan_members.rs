@@ -59,7 +59,7 @@ fn cells(
     ]
 }
 
-/// It is empty if the plan is for one member.
+/// Returns an empty text if the user cannot select this member.
 fn checkbox(dialog: &PlanDialog, m: &MemberView, is_planned: bool) -> StyledLine {
     let Some(field) = m.id.map(PlanField::Member).filter(|field| dialog.fields().contains(field)) else {
         return StyledLine::default();

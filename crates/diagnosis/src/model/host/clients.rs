@@ -66,7 +66,7 @@ pub struct ClientDetails {
     pub sockets: Vec<(SocketAddr, Bytes)>,
 }
 
-/// It has no argument except the script, because an argument can be a password.
+/// The process of a client on this host. Of its arguments, only the script is kept: the others can be passwords.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientProcess {
     /// The path of its executable.

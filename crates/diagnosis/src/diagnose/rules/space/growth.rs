@@ -18,7 +18,7 @@ use crate::model::keys::SizeEstimate;
 use crate::model::units::age;
 use crate::model::{Bytes, MemberView, Sentence, sentence};
 
-/// A longer time, as since the last command, can include writes that have stopped.
+/// A rate over a longer time can count a client that has already stopped.
 const MAX_RATE_SPAN: Duration = Duration::from_secs(10);
 
 /// The writes that go on under NOSPACE.
