@@ -1,6 +1,6 @@
 //! The command line.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -84,14 +84,29 @@ impl Cli {
         })
     }
 
+    /// The part of [`Self::grammar`] that these arguments can use, without its help.
+    /// clap copies each global flag into each command, and that takes longer than a call to etcd.
+    fn grammar_for(arguments: &[OsString]) -> clap::Command {
+        let whole = Self::command();
+        let named = whole.get_subcommands().filter(|command| {
+            let mut names = command.get_all_aliases().chain([command.get_name()]);
+            names.any(|name| arguments.iter().any(|argument| argument == name))
+        });
+        clap::Command::new("etcdtop")
+            .version(env!("CARGO_PKG_VERSION"))
+            .args_override_self(true)
+            .args(whole.get_arguments())
+            .subcommands(named)
+    }
+
     /// Parses the arguments of the program. Exits with 0 after `--help` and `--version`, and with 2 on wrong
     /// usage. `health`, `diagnose` and `upgrade-check` exit with 3 instead, because monitoring systems read 2
     /// as critical.
     pub fn read() -> Self {
         set_color(early_color());
-        // The help texts need all commands to be built, so etcdtop prepares them only if it prints a help or
-        // an error.
-        let mut matches = Self::grammar().try_get_matches().unwrap_or_else(|e| parse_again(&e));
+        let arguments: Vec<_> = std::env::args_os().collect();
+        let matches = Self::grammar_for(&arguments).try_get_matches_from(arguments);
+        let mut matches = matches.unwrap_or_else(|e| parse_again(&e));
         let mut cli = Self::from_arg_matches_mut(&mut matches)
             .unwrap_or_else(|e| exit_with(&e.format(&mut grammar_of_this_run())));
         cli.global.plugin.is_active = is_started_by_kubectl() && cli.other_cluster_source().is_none();
@@ -153,6 +168,9 @@ impl Cli {
 
 /// Accepts the flags of a restore before the command. Otherwise prints the help or the error, and exits.
 fn parse_again(first_error: &clap::Error) -> ArgMatches {
+    if first_error.kind() == ErrorKind::DisplayVersion {
+        first_error.exit();
+    }
     if first_error.kind() != ErrorKind::UnknownArgument {
         return grammar_of_this_run().try_get_matches().unwrap_or_else(|e| exit_with(&e));
     }
@@ -402,6 +420,23 @@ mod tests {
         }
         assert_eq!(suggest("--nonsense", &["status".into(), "--nonsense".into()]), None);
         assert_eq!(suggest("--usr", &["--usr", "root:secret", "status"].map(str::to_owned)), None);
+    }
+
+    #[test]
+    fn small_grammar_reads_a_line_as_the_whole_one_does() {
+        let whole = Cli::grammar();
+        let names = whole.get_subcommands().flat_map(|c| c.get_all_aliases().chain([c.get_name()]));
+        let others =
+            ["", "--context status health", "get status", "snapshot save -w json", "-w json -w table"];
+        for line in names.chain(others) {
+            let words = ["etcdtop", "--read-only"].into_iter().chain(line.split_whitespace());
+            let arguments: Vec<OsString> = words.map(Into::into).collect();
+            let [small, whole] = [Cli::grammar_for(&arguments), Cli::grammar()].map(|grammar| {
+                let matches = grammar.try_get_matches_from(&arguments).ok()?;
+                Some(format!("{:?}", Cli::from_arg_matches(&matches).unwrap()))
+            });
+            assert_eq!(small, whole, "{line}");
+        }
     }
 
     #[test]

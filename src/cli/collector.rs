@@ -18,7 +18,7 @@ use crate::ops::journal::evidence::operation_evidence;
 use crate::ops::journal::history::OperationHistory;
 use crate::ops::journal::other_operation::{LockStatus, OtherOperation, read_lock};
 use crate::os::task::{TaskGroup, spawn, spawn_blocking};
-use crate::poll::{ClusterPoller, PollHandle, PollOptions};
+use crate::poll::{ClusterPoller, PollOptions};
 
 /// A short command waits this long for the files of this host. A db that must be verified can take minutes.
 pub const HOST_TIMEOUT: Duration = Duration::from_secs(3);
@@ -164,7 +164,8 @@ impl Collector {
         let reads_host = reach == Reach::ClusterAndHost;
         let mut host = None;
         if reads_host {
-            host = Some(spawn(read_host(self.poll.handle(), Arc::clone(&self.evidence))));
+            let (poll, evidence) = (self.poll.handle(), Arc::clone(&self.evidence));
+            host = Some(spawn(async move { poll.read_and_inspect_host(evidence).await }));
         }
         let started_at = Instant::now();
         self.read_operations().await;
@@ -235,9 +236,4 @@ fn is_stalled(m: &MemberView, before: &ClusterView) -> bool {
     let old_state = m.id.and_then(|id| before.member(id)).map(|old| old.state);
     m.state == MemberState::Defragmenting
         || m.state == MemberState::Hung && old_state.is_some_and(|old| old != MemberState::Hung)
-}
-
-async fn read_host(poll: PollHandle, evidence: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
-    let evidence = poll.read_host_and_logs(evidence).await;
-    Box::pin(poll.inspect_host(evidence)).await
 }

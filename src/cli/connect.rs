@@ -156,12 +156,18 @@ pub async fn first_poll(
     settings: &Settings,
     options: PollOptions,
 ) -> Result<(ClusterPoller, Arc<ClusterEvidence>)> {
+    let (poll, view) = wait_for_members(options).await?;
+    let view = poll.handle().check_memory(view).await;
+    known_members::remember(settings, &view);
+    Ok((poll, view))
+}
+
+/// Like [`first_poll`], but neither compares the cluster with earlier runs nor remembers it.
+pub async fn wait_for_members(options: PollOptions) -> Result<(ClusterPoller, Arc<ClusterEvidence>)> {
     let limit = first_poll_timeout(&options);
     let poll = ClusterPoller::start(options);
     let view = Activity::new("waiting for the members").run(poll.wait_complete(limit)).await;
     require_one_cluster(&view)?;
-    let view = poll.handle().check_memory(view).await;
-    known_members::remember(settings, &view);
     Ok((poll, view))
 }
 

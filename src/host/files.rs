@@ -83,9 +83,14 @@ pub(super) fn read_text(path: impl AsRef<Path>) -> String {
     String::from_utf8_lossy(&files::read(path).unwrap_or_default()).into_owned()
 }
 
-/// Like [`read_text`], for a file in the directory of a process or a thread. A search reads hundreds of them.
+/// Like [`read_text`], with half of its system calls, for a file in `/proc` or `/sys`.
+pub(super) fn read_kernel_file(path: impl AsRef<Path>) -> String {
+    String::from_utf8_lossy(&files::read_from_kernel(path.as_ref()).unwrap_or_default()).into_owned()
+}
+
+/// Reads a file in the directory of a process or a thread.
 pub(super) fn read_process_file(directory: &Path, name: &str) -> String {
-    String::from_utf8_lossy(&files::read_from_kernel(&directory.join(name)).unwrap_or_default()).into_owned()
+    read_kernel_file(directory.join(name))
 }
 
 /// Reads the last `max_size` bytes of a file that another user can choose or replace.

@@ -8,7 +8,7 @@ use itertools::Itertools;
 use procfs_core::FromReadSI;
 use procfs_core::net::{TcpNetEntries, TcpState};
 
-use super::files::{HostFiles, read_text};
+use super::files::{HostFiles, read_kernel_file};
 use super::process::procfs::{HostProcess, SYSTEM, is_server_name};
 use crate::os::files;
 
@@ -129,7 +129,7 @@ pub(super) fn is_address_in_use(address: SocketAddr) -> bool {
 /// Returns the addresses in the network namespace of the process with this directory in `/proc`, or none if
 /// they are unknown.
 pub(super) fn own_addresses(process: &Path) -> Vec<IpAddr> {
-    let [v4, v6] = ["net/fib_trie", "net/if_inet6"].map(|file| read_text(process.join(file)));
+    let [v4, v6] = ["net/fib_trie", "net/if_inet6"].map(|file| read_kernel_file(process.join(file)));
     if v4.is_empty() {
         return Vec::new();
     }

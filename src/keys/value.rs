@@ -1,10 +1,10 @@
 //! Turns a value into text for people, and finds the difference between two values.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use itertools::Itertools;
 use serde::de::IgnoredAny;
-use similar::TextDiff;
+use similar::algorithms::{Capture, Compact, Replace, myers};
 
 use crate::kubernetes::{decode_object, to_yaml};
 use crate::model::keys::is_kubernetes_object;
@@ -69,10 +69,15 @@ impl ValueText {
     pub fn difference_from(&self, old: &Self) -> String {
         let old_lines = old.lines();
         let new_lines = self.lines();
-        let diff = TextDiff::configure().timeout(DIFF_TIMEOUT).diff_slices(&old_lines, &new_lines);
-        let groups = diff.grouped_ops(3);
+        // `TextDiff` would add each algorithm of that library to the program.
+        let mut changes = Compact::new(Replace::new(Capture::new()), &old_lines, &new_lines);
+        let (old_range, new_range) = (0..old_lines.len(), 0..new_lines.len());
+        let deadline = Some(Instant::now() + DIFF_TIMEOUT);
+        let Ok(()) =
+            myers::diff_deadline(&mut changes, &old_lines, old_range, &new_lines, new_range, deadline);
+        let groups = changes.into_inner().into_inner().into_grouped_ops(3);
         let mut groups = groups.iter().map(|group| {
-            let changes = group.iter().flat_map(|operation| diff.iter_changes(operation));
+            let changes = group.iter().flat_map(|operation| operation.iter_changes(&old_lines, &new_lines));
             changes.map(|change| format!("{} {}\n", change.tag(), change.value())).join("")
         });
         groups.join("  ...\n")

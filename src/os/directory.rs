@@ -115,6 +115,11 @@ impl Directory {
         open_regular(self.handle.as_fd(), file_name(file)?.as_ref())
     }
 
+    /// Opens a regular file for reading, if the rule of the directory accepts its owner. Does not follow a link.
+    pub fn open_own(&self, file: &Path) -> io::Result<File> {
+        self.open_with(file, OFlags::RDONLY)
+    }
+
     /// Opens an existing regular file for reading and writing. Does not follow a link.
     pub fn open_writable(&self, file: &Path) -> io::Result<File> {
         self.open_with(file, OFlags::RDWR)

@@ -15,10 +15,24 @@ use super::paths::PathRule;
 /// Returns the programs with this name in `PATH`.
 /// Relative entries are skipped, because they depend on the current directory.
 pub fn in_path(name: &str) -> Vec<PathBuf> {
+    candidates(name).into_iter().filter(|file| is_program(file)).collect()
+}
+
+/// Returns whether [`in_path`] finds a program.
+pub fn is_in_path(name: &str) -> bool {
+    candidates(name).iter().any(|file| is_program(file))
+}
+
+fn candidates(name: &str) -> Vec<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let files = std::env::split_paths(&path).map(|directory| directory.join(name));
-    let files = files.filter(|file| file.is_absolute() && mounts::is_responding(file));
-    files.filter(|file| file.is_file() && access(file, Access::EXEC_OK).is_ok()).collect()
+    std::env::split_paths(&path).map(|directory| directory.join(name)).collect()
+}
+
+fn is_program(file: &Path) -> bool {
+    file.is_absolute()
+        && mounts::is_responding(file)
+        && file.is_file()
+        && access(file, Access::EXEC_OK).is_ok()
 }
 
 /// Returns the first program with this name in `PATH` that passes [`check`].

@@ -172,6 +172,15 @@ impl PollHandle {
         evidence
     }
 
+    /// Does [`Self::read_host_and_logs`], and then [`Self::inspect_host`].
+    pub(crate) async fn read_and_inspect_host(&self, evidence: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
+        let (read, ()) = tokio::join!(
+            self.read_host_and_logs(Arc::clone(&evidence)),
+            self.local.prepare_inspection(&evidence)
+        );
+        Box::pin(self.inspect_host(read)).await
+    }
+
     /// Adds the liveness probe of the member on this host to `evidence`. All later views have it too.
     pub(crate) async fn read_liveness_probe(
         &self,

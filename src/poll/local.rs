@@ -27,7 +27,7 @@ use crate::etcd::Dialer;
 use crate::etcd::probe::{probe_addresses, probe_peer_port};
 use crate::host::{
     DataReader, HostFiles, SeenProcess, has_changed_files, inspect_host, is_own_address, may_be_tunnel,
-    may_have_containers, report_log, stored_setups,
+    may_have_containers, pod_setups, report_log, search_units, stored_setups,
 };
 use crate::kubectl::read_evidence;
 use crate::model::cluster::change::ClusterChange;
@@ -175,16 +175,16 @@ impl LocalOptions {
 fn find_liveness_probe(view: &ClusterView) -> Option<LivenessProbe> {
     let member_urls = view.members.iter().flat_map(|m| &m.peer_urls).map(UntrustedText::raw).collect_vec();
     let host = HostFiles::this();
-    let setups = stored_setups(&host).filter(|setup| setup.peer_urls().any(|url| member_urls.contains(&url)));
+    let setups = pod_setups(&host).filter(|setup| setup.peer_urls().any(|url| member_urls.contains(&url)));
     setups.filter_map(|setup| setup.pod).map(|pod| pod.liveness_probe()).next()
 }
 
 fn find_missing_programs() -> Vec<&'static str> {
     // The image of etcdtop has no shell, so the user runs the steps somewhere else.
-    if programs::in_path("sh").is_empty() {
+    if !programs::is_in_path("sh") {
         return Vec::new();
     }
-    OPTIONAL_PROGRAMS.into_iter().filter(|name| programs::in_path(name).is_empty()).collect()
+    OPTIONAL_PROGRAMS.into_iter().filter(|name| !programs::is_in_path(name)).collect()
 }
 
 #[derive(Debug, Default)]
@@ -344,6 +344,13 @@ impl LocalPoller {
         self.evidence().peer_probes = probes;
         self.link_reader.forget_addresses();
         self.read_links(&evidence).await;
+    }
+
+    /// Does the slowest part of [`Self::inspect`], which needs no other evidence.
+    pub(super) async fn prepare_inspection(&self, evidence: &ClusterEvidence) {
+        if evidence.connection.pods.is_none() && self.may_have_member(evidence) {
+            self.file_access.run(MANIFEST_TIMEOUT, |()| search_units(&HostFiles::this())).await;
+        }
     }
 
     /// Reads only the manifest, so a plan can wait for it also during an incident.

@@ -7,7 +7,7 @@ use procfs_core::process::MountInfo;
 use procfs_core::{FromBufRead, LockType, Locks};
 
 use crate::host::discovery::distribution::stored_setups;
-use crate::host::files::{HostFiles, read_text, resolve_unless_hung};
+use crate::host::files::{HostFiles, read_kernel_file, resolve_unless_hung};
 use crate::host::process::trust::{HostTrust, data_directories, mount_of};
 use crate::os::mounts::{self, read_mounts};
 
@@ -24,7 +24,7 @@ pub(crate) fn may_share_disk_with_etcd(host: &HostFiles, path: &Path) -> bool {
 fn etcd_disks(host: &HostFiles, mounts: &[MountInfo]) -> Option<Vec<String>> {
     let servers = HostTrust::read(host).servers();
     // A container, or a `/proc` with `hidepid`, hides other processes, also the first thread of the kernel.
-    if servers.is_empty() && read_text(host.path("/proc/2/comm")).trim() != "kthreadd" {
+    if servers.is_empty() && read_kernel_file(host.path("/proc/2/comm")).trim() != "kthreadd" {
         return None;
     }
     let mut disks = Vec::new();

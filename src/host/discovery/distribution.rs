@@ -72,6 +72,11 @@ pub fn stored_setups(host: &HostFiles) -> impl Iterator<Item = EtcdSetup> {
     kinds.into_iter().flatten()
 }
 
+/// Returns those of [`stored_setups`] that have a static pod. It searches no units.
+pub fn pod_setups(host: &HostFiles) -> impl Iterator<Item = EtcdSetup> {
+    InstallationKind::ON_HOSTS.into_iter().filter_map(|kind| static_pod_setup(host, kind))
+}
+
 /// A package that was only installed does not count.
 pub(crate) fn has_setup_in_use(host: &HostFiles) -> bool {
     stored_setups(host).any(|setup| Usage::read(host, &setup) != Usage::Package)

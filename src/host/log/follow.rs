@@ -58,7 +58,7 @@ pub struct LogTail {
 
 impl Default for LogTail {
     fn default() -> Self {
-        Self { summary: LogSummary::in_zone(TimeZone::system()), file: None, last_line_at: None }
+        Self { summary: LogSummary::in_zone(TimeZone::system), file: None, last_line_at: None }
     }
 }
 

@@ -31,7 +31,7 @@ pub struct LogSummary {
 
 impl LogSummary {
     /// etcd 3.4 writes the time of its host, without the zone.
-    pub fn in_zone(zone: TimeZone) -> Self {
+    pub fn in_zone(zone: fn() -> TimeZone) -> Self {
         Self { calendar: Calendar::new(zone), ..Self::default() }
     }
 
@@ -84,7 +84,7 @@ impl LogSummary {
 
 /// Returns `None` if this is not a log of etcd.
 pub fn report_log(source: &str, log: &str) -> Option<LogReport> {
-    LogSummary::in_zone(TimeZone::UTC).report_text(source, log)
+    LogSummary::default().report_text(source, log)
 }
 
 /// Earlier exits do not count for a process that has passed its start.

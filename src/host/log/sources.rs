@@ -174,7 +174,7 @@ fn journal_log(setup: &EtcdSetup) -> Result<Option<LogReport>, SlowJournal> {
 }
 
 fn summarize(setup: &EtcdSetup, source: &str, log: &str) -> Option<LogReport> {
-    let mut summary = LogSummary::in_zone(TimeZone::system());
+    let mut summary = LogSummary::in_zone(TimeZone::system);
     summary.unit.clone_from(&setup.unit);
     summary.report_text(source, log)
 }

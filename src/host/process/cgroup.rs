@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use itertools::Itertools;
 
 use super::procfs::number_after;
-use crate::host::files::read_text;
+use crate::host::files::read_kernel_file;
 use crate::model::Bytes;
 use crate::model::host::{DiskDevice, HostValue};
 use crate::os::files;
@@ -46,7 +46,7 @@ fn own_memory_limit(group: &Path) -> Option<Bytes> {
     /// Version 1 shows a number near 2^63 for no limit.
     const UNLIMITED: u64 = 1 << 62;
     let files = ["memory.max", "memory.limit_in_bytes"].into_iter();
-    let limit = files.filter_map(|file| read_text(group.join(file)).trim().parse().ok()).min()?;
+    let limit = files.filter_map(|file| read_kernel_file(group.join(file)).trim().parse().ok()).min()?;
     if limit < UNLIMITED { Some(Bytes(limit)) } else { None }
 }
 
@@ -59,7 +59,7 @@ pub(super) fn own_limits(cgroups: &str, root: &Path) -> (Option<f64>, Option<Byt
 
 /// Returns the anonymous and the shared memory of a cgroup and of those below it. Each page counts once.
 pub(super) fn used_memory(cgroups: &str, root: &Path) -> Option<Bytes> {
-    let stat = read_text(own_directory(cgroups, root, "memory")?.join("memory.stat"));
+    let stat = read_kernel_file(own_directory(cgroups, root, "memory")?.join("memory.stat"));
     let is_version_1 = group_path(cgroups, "memory").is_some();
     let (anonymous, shared) = if is_version_1 { ("total_rss ", "total_shmem ") } else { ("anon ", "shmem ") };
     let anonymous: u64 = number_after(&stat, anonymous)?;
@@ -88,14 +88,14 @@ impl CgroupCpu {
 pub(super) fn cpu_time(cgroups: &str, root: &Path) -> Option<CgroupCpu> {
     if group_path(cgroups, "cpuacct").is_some() {
         let group = own_directory(cgroups, root, "cpuacct")?;
-        let nanoseconds: u64 = read_text(group.join("cpuacct.usage")).trim().parse().ok()?;
+        let nanoseconds: u64 = read_kernel_file(group.join("cpuacct.usage")).trim().parse().ok()?;
         return Some(CgroupCpu { ticks: nanoseconds / 10_000_000, inode: group.metadata().ok()?.ino() });
     }
     // Version 2 counts the time also without the controller `cpu`. Beside version 1, it is in `unified`.
     let unified = root.join("unified");
     let mount = if unified.exists() { &unified } else { root };
     let group = own_directory(cgroups, mount, "")?;
-    let microseconds: u64 = number_after(&read_text(group.join("cpu.stat")), "usage_usec ")?;
+    let microseconds: u64 = number_after(&read_kernel_file(group.join("cpu.stat")), "usage_usec ")?;
     Some(CgroupCpu { ticks: microseconds / 10_000, inode: group.metadata().ok()?.ino() })
 }
 
@@ -113,7 +113,7 @@ pub(super) fn disk_bytes(cgroups: &str, root: &Path, disks: &[DiskDevice]) -> Op
 
 /// Returns whether the kernel can count the disks of each cgroup.
 pub(super) fn has_io_controller(root: &Path) -> bool {
-    read_text(root.join("cgroup.controllers")).split_whitespace().contains(&"io")
+    read_kernel_file(root.join("cgroup.controllers")).split_whitespace().contains(&"io")
 }
 
 fn io_counter(line: &str, label: &str) -> u64 {
@@ -127,7 +127,8 @@ pub(super) fn cpu_limits(cgroups: &str, root: &Path) -> HostValue<Vec<(PathBuf, 
 
 fn cpu_limit(group: PathBuf) -> Option<(PathBuf, f64)> {
     // Only the first file exists, or only the others. No limit is `max` or -1.
-    let text = ["cpu.max", "cpu.cfs_quota_us", "cpu.cfs_period_us"].map(|file| read_text(group.join(file)));
+    let text =
+        ["cpu.max", "cpu.cfs_quota_us", "cpu.cfs_period_us"].map(|file| read_kernel_file(group.join(file)));
     let (quota, period) =
         text.iter().flat_map(|text| text.split_whitespace()).map(str::parse::<u32>).next_tuple()?;
     Some((group, f64::from(quota.ok()?) / f64::from(period.ok()?)))

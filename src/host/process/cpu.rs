@@ -6,7 +6,7 @@ use std::time::Duration;
 use procfs_core::KernelStats;
 
 use super::procfs::{number_after, read_kernel_stats};
-use crate::host::files::{entries, read_process_file, read_text};
+use crate::host::files::{entries, read_kernel_file, read_process_file};
 use crate::model::host::CpuWait;
 
 /// The time of all CPUs of the host since the boot, in hundredths of a second.
@@ -55,7 +55,7 @@ impl CpuCounters {
         let waiting =
             tasks.filter_map(|stat| stat.split(' ').nth(1)?.parse().ok()).reduce(u64::saturating_add);
         let periods = limits.iter().filter_map(|(group, _)| {
-            let stat = read_text(group.join("cpu.stat"));
+            let stat = read_kernel_file(group.join("cpu.stat"));
             number_after(&stat, "nr_throttled").zip(number_after(&stat, "nr_periods"))
         });
         Self { waiting: waiting.map(Duration::from_nanos), host, throttled_periods: periods.collect() }

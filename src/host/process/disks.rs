@@ -7,7 +7,7 @@ use std::time::Duration;
 use itertools::Itertools;
 use procfs_core::DiskStat;
 
-use crate::host::files::{HostFiles, entries, file_name, read_text};
+use crate::host::files::{HostFiles, entries, file_name, read_kernel_file};
 use crate::model::host::DiskDevice;
 
 /// The unit of the counters, whatever the size of the real sectors.
@@ -39,13 +39,13 @@ fn directory(host: &HostFiles, number: &str) -> PathBuf {
 
 /// Adds the numbers of the devices on the way to `layers`.
 fn whole_disks(device: &Path, layers: &mut Vec<String>) -> Vec<DiskDevice> {
-    let number = read_text(device.join("dev")).trim().to_owned();
+    let number = read_kernel_file(device.join("dev")).trim().to_owned();
     let below = match device.parent() {
         Some(disk) if device.join("partition").exists() => vec![disk.to_owned()],
         _ => entries(&device.join("slaves")).filter_map(|link| link.canonicalize().ok()).sorted().collect(),
     };
     if below.is_empty() {
-        let is_rotational = read_text(device.join("queue/rotational")).trim() == "1";
+        let is_rotational = read_kernel_file(device.join("queue/rotational")).trim() == "1";
         return vec![DiskDevice {
             name: file_name(device).as_ref().into(),
             number,

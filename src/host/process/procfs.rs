@@ -41,6 +41,11 @@ pub(super) fn read_kernel_stats(proc: &Path) -> Option<KernelStats> {
     KernelStats::from_read(read_process_file(proc, "stat").as_bytes(), &SYSTEM).ok()
 }
 
+/// Returns `None` for a zombie.
+fn read_stat(process: &Path) -> Option<Stat> {
+    Stat::from_read(read_process_file(process, "stat").as_bytes()).ok().filter(|stat| stat.state != 'Z')
+}
+
 /// A process that was running when it was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostProcess {
@@ -116,7 +121,7 @@ impl HostProcess {
     }
 
     pub(in crate::host) fn from_directory(directory: PathBuf) -> Option<Self> {
-        let stat = Stat::from_file(directory.join("stat")).ok().filter(|stat| stat.state != 'Z')?;
+        let stat = read_stat(&directory)?;
         let uid = number_after(&read_process_file(&directory, "status"), "Uid:")?;
         Some(Self {
             pid: stat.pid.try_into().ok()?,
@@ -141,7 +146,7 @@ impl HostProcess {
 
     /// Returns false for a zombie, and if another process has the id now.
     pub fn is_running(&self) -> bool {
-        Self::from_directory(self.directory.clone()).is_some_and(|now| now.start_ticks == self.start_ticks)
+        read_stat(&self.directory).is_some_and(|now| now.starttime == self.start_ticks)
     }
 
     pub(crate) fn age(&self) -> Duration {

@@ -15,7 +15,7 @@ use procfs_core::parse_pressure_record;
 use super::cgroup::directories;
 use super::procfs::MIN_LOAD_INTERVAL;
 use super::sample::HostSample;
-use crate::host::files::read_text;
+use crate::host::files::read_kernel_file;
 use crate::model::Bytes;
 use crate::model::host::{DiskDevice, Throttle, Throttles};
 
@@ -96,12 +96,12 @@ impl ThrottleReader {
 
 /// Returns `None` for `max`.
 fn read_bytes(group: &Path, file: &str) -> Option<Bytes> {
-    read_text(group.join(file)).trim().parse().ok().map(Bytes)
+    read_kernel_file(group.join(file)).trim().parse().ok().map(Bytes)
 }
 
 /// Returns the time in which a task of the cgroup has waited.
 fn stalled_time(group: &Path, file: &str) -> Option<Duration> {
-    let record = parse_pressure_record(read_text(group.join(file)).lines().next()?).ok()?;
+    let record = parse_pressure_record(read_kernel_file(group.join(file)).lines().next()?).ok()?;
     Some(Duration::from_micros(record.total))
 }
 
@@ -110,7 +110,7 @@ fn stalled_time(group: &Path, file: &str) -> Option<Duration> {
 fn io_limits(groups: &[PathBuf], disks: &[DiskDevice]) -> Vec<(String, String)> {
     let mut limits = Vec::new();
     for group in groups {
-        for line in read_text(group.join("io.max")).lines() {
+        for line in read_kernel_file(group.join("io.max")).lines() {
             let Some((device, values)) = line.split_once(' ') else { continue };
             if disks.iter().any(|disk| disk.number == device || disk.layers.iter().any(|own| own == device)) {
                 limits.extend(values.split(' ').filter_map(describe_limit).map(|text| (device.into(), text)));

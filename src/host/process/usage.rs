@@ -38,7 +38,7 @@ use super::disks::{DiskCounters, busiest, is_on_disks};
 use super::kernel_log::{KernelLog, device_of};
 use super::procfs::hidepid_advice;
 use super::sample::HostSample;
-use crate::host::files::{HostFiles, read_text};
+use crate::host::files::{HostFiles, read_kernel_file};
 use crate::model::Bytes;
 use crate::model::host::DiskDevice;
 use crate::model::host::usage::{Consumer, ConsumerName, DiskRates, DiskTraffic, HostUsage, KernelMessage};
@@ -177,7 +177,7 @@ impl ConsumerReader {
     /// Returns the group of etcdtop, and each group that has a member beside other programs.
     /// etcdtop has a group in a container, and k0s runs etcd in its own service.
     fn mixed_groups(&self, members: &[u32]) -> Vec<ProcessGroup> {
-        let own_cgroups = read_text(self.host.path("/proc/self/cgroup"));
+        let own_cgroups = read_kernel_file(self.host.path("/proc/self/cgroup"));
         let mut mixed = Vec::from_iter(ProcessGroup::find(&own_cgroups));
         for member in self.processes.values().filter(|process| is_member(process, members)) {
             let Some(group) = &member.group else { continue };
@@ -424,7 +424,7 @@ impl ConsumerReader {
 
 fn has_ptrace_capability() -> bool {
     const CAP_SYS_PTRACE: u64 = 1 << 19;
-    Status::from_read(read_text("/proc/self/status").as_bytes())
+    Status::from_read(read_kernel_file("/proc/self/status").as_bytes())
         .is_ok_and(|status| status.capeff & CAP_SYS_PTRACE != 0)
 }
 

@@ -18,6 +18,11 @@ pub(crate) use self::search::{find_unit, is_unit_enabled, member_units, unit_of_
 pub(crate) use self::service::ServiceUnit;
 pub(crate) use self::syntax::parse_variables;
 
+/// Searches the units now, so that the next questions about them need no search.
+pub(crate) fn search_units(host: &HostFiles) {
+    drop(member_units(host));
+}
+
 /// Returns the name of etcd's unit, without `.service`.
 pub(crate) fn unit_name(host: &HostFiles) -> Option<String> {
     Some(find_unit(host)?.name)

@@ -17,7 +17,7 @@ impl LabController {
     pub(super) async fn slow_down_disk(&mut self, slot: MemberSlot) -> ActionResult<String> {
         let (index, name) = (self.slots.index(slot), self.slots.name(slot));
         let pid = self.cluster.members()[index].pid().ok_or_else(|| NotRunning(name.clone()))?;
-        if programs::in_path("strace").is_empty() {
+        if !programs::is_in_path("strace") {
             return Err(Impossible(NO_STRACE));
         }
         let mut command = self.cluster.command(&programs::find("strace")?)?;

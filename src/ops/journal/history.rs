@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::format::{CONFIRMED, JournalHeader, if_readable};
-use super::host::{host_id, is_same_host, lock_holder, lock_of, path_of, snapshot_lock_of};
+use super::host::{host_id, is_same_host, lock_holder, lock_holder_in, lock_of, path_of, snapshot_lock_of};
 use super::index::{JournalIndex, read_lines};
 use super::operation::{Operation, StepState};
 use crate::model::cluster::defragmentation::{Defragmentation, StallSource};
@@ -23,7 +23,7 @@ use crate::ops::plan::rows::{PlanRow, plan_rows};
 use crate::ops::plan::run_options::RunOptions;
 use crate::ops::plan::{PlanId, PlanRequest, Step, StepAction};
 use crate::ops::table::StepKind;
-use crate::os::{files, mounts};
+use crate::os::{Directory, PathRule, files, mounts};
 use crate::snapshot::{SavedSnapshot, SnapshotMetadata};
 
 /// A month of nightly runs on three members.
@@ -478,7 +478,7 @@ fn find_needed(operations: &[PastOperation]) -> Vec<bool> {
 }
 
 /// While this value and the [`SnapshotPresence`] are the same, the journal need not be read again.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct JournalVersion {
     length: u64,
     lock_holder: Option<String>,
@@ -487,12 +487,12 @@ pub(crate) struct JournalVersion {
 
 /// Looks at the length and the locks of a journal, and reads none of its lines.
 pub(crate) fn journal_version(directory: &Path, cluster: ClusterId) -> JournalVersion {
+    let Ok(opened) = Directory::with_rule(directory, PathRule::Own) else { return JournalVersion::default() };
+    let journal = opened.open_own(&path_of(directory, cluster));
     JournalVersion {
-        length: files::open_own(&path_of(directory, cluster))
-            .and_then(|file| file.metadata())
-            .map_or(0, |m| m.len()),
-        lock_holder: lock_holder(&lock_of(directory, cluster)),
-        snapshot_lock_holder: lock_holder(&snapshot_lock_of(directory, cluster)),
+        length: journal.and_then(|file| file.metadata()).map_or(0, |m| m.len()),
+        lock_holder: lock_holder_in(&opened, &lock_of(directory, cluster)),
+        snapshot_lock_holder: lock_holder_in(&opened, &snapshot_lock_of(directory, cluster)),
     }
 }
 

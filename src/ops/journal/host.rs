@@ -11,7 +11,7 @@ use rustix::io::Errno;
 use crate::host::host_name;
 use crate::model::text::{hex, printable};
 use crate::model::{ClusterId, Order};
-use crate::os::{Accounts, files};
+use crate::os::{Accounts, Directory, PathRule, files};
 
 pub(super) fn path_of(directory: &Path, cluster: ClusterId) -> PathBuf {
     directory.join(format!("{cluster}.jsonl"))
@@ -40,7 +40,12 @@ pub(super) fn try_lock(lock: &File) -> io::Result<bool> {
 }
 
 pub(super) fn lock_holder(path: &Path) -> Option<String> {
-    let lock = files::open_own(path).ok()?;
+    lock_holder_in(&Directory::with_rule(files::directory_of(path), PathRule::Own).ok()?, path)
+}
+
+/// Like [`lock_holder`], in a directory that is open.
+pub(super) fn lock_holder_in(directory: &Directory, path: &Path) -> Option<String> {
+    let lock = directory.open_own(path).ok()?;
     // A shared lock, so that two processes that only check do not see each other. It is released at once.
     let is_free = rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockShared).is_ok();
     if is_free {

@@ -234,12 +234,18 @@ fn is_snapshot(directory: &Directory, path: &Path) -> bool {
     !has_extension(path, "part") && directory.open_file(path).is_ok_and(|file| has_snapshot_header(&file))
 }
 
-/// Returns each regular file once, except those that another user may have planted.
+/// Half of all files are metadata files.
+fn is_own_json(path: &Path) -> bool {
+    has_extension(path, "json")
+        && path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
+}
+
+/// Returns each regular file once, except metadata files, and those that another user may have planted.
 /// Such a file could push real snapshots out of the retention, or be advised for a restore.
 pub fn regular_files(directory: &Directory) -> io::Result<Vec<(PathBuf, fs::Metadata)>> {
     let mut files = Vec::new();
     let mut links = Vec::new();
-    for path in directory.entries()? {
+    for path in directory.entries()?.into_iter().filter(|path| !is_own_json(path)) {
         let Some(stat) = directory.metadata(&path).ok().filter(fs::Metadata::is_file) else { continue };
         if directory.has_regular_file(&path) {
             files.push((path, stat));

@@ -6,18 +6,22 @@ use std::iter::once;
 
 use clap::{Args, ValueEnum};
 use color_eyre::Result;
-use color_eyre::eyre::{bail, eyre};
+use color_eyre::eyre::bail;
+use futures_util::future::join_all;
 use itertools::Itertools;
 use serde_json::{Value, json};
 
-use crate::cli::connect::{etcdctl_format, poll_cluster, settings_and_access, write_out};
+use crate::cli::connect::{
+    etcdctl_format, print_endpoint_hint, settings_and_access, wait_for_members, write_out,
+};
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
 use crate::cli::output::{or_dash, prefixed, print_result};
 use crate::cli::runtime::run_async;
+use crate::config::Settings;
 use crate::etcd::Dialer;
 use crate::model::text::printable;
-use crate::model::{Bytes, Endpoint, MemberState, MemberStatus, MemberView, Term};
+use crate::model::{Bytes, Endpoint, MemberState, MemberStatus, Term};
 use crate::poll::PollOptions;
 
 const STATUS_COLUMNS: &[&str] = &[
@@ -61,20 +65,19 @@ pub fn run(global: &GlobalArgs, args: &EndpointArgs) -> Result<Exit> {
     let format = etcdctl_format(global, &settings)?;
     run_async(async {
         let options = PollOptions::discover(&settings, access).await?;
-        let mut endpoints = options.endpoints.clone();
+        let mut asked = options.endpoints.iter().map(|endpoint| (endpoint.clone(), None)).collect_vec();
         if args.cluster == Some(true) {
-            let (_, view) = poll_cluster(&settings, options.clone()).await?;
-            let started = view.members.iter().filter(|m| m.state != MemberState::Unstarted);
-            endpoints = started.map(endpoint_of).try_collect()?;
+            asked = poll_members(&settings, options.clone()).await?;
         }
+        let replies = join_all(asked.iter().map(async |(endpoint, polled)| match (args.query, polled) {
+            (EndpointQuery::Status, Some(status)) => Ok(report_status(endpoint, status)),
+            (EndpointQuery::Status, None) => read_status(&options.dialer, endpoint).await,
+            (EndpointQuery::Health, _) => read_health(&options.dialer, endpoint).await,
+        }));
         let mut exit = Exit::Done;
         let mut answers = Vec::new();
         let mut lines = Vec::new();
-        for endpoint in &endpoints {
-            let answer = match args.query {
-                EndpointQuery::Status => read_status(&options.dialer, endpoint).await,
-                EndpointQuery::Health => read_health(&options.dialer, endpoint).await,
-            };
+        for ((endpoint, _), answer) in asked.iter().zip(replies.await) {
             match answer {
                 Ok(EndpointReport { line, row, json }) => {
                     lines.push(line);
@@ -102,14 +105,30 @@ pub fn run(global: &GlobalArgs, args: &EndpointArgs) -> Result<Exit> {
     })
 }
 
-fn endpoint_of(member: &MemberView) -> Result<Endpoint> {
-    let endpoint = member.endpoint.clone();
-    endpoint.ok_or_else(|| eyre!("{} has no usable client URL: add one to --endpoints", member.label()))
+/// Returns the endpoint of each started member, and its status if it has just responded.
+async fn poll_members(
+    settings: &Settings,
+    options: PollOptions,
+) -> Result<Vec<(Endpoint, Option<MemberStatus>)>> {
+    let (_, view) = wait_for_members(PollOptions { metrics_interval: None, ..options }).await?;
+    print_endpoint_hint(settings, &view);
+    let mut members = Vec::new();
+    for m in view.members.iter().filter(|m| m.state != MemberState::Unstarted) {
+        let Some(endpoint) = m.endpoint.clone() else {
+            bail!("{} has no usable client URL: add one to --endpoints", m.label());
+        };
+        members.push((endpoint, if m.state.is_healthy() { m.status.clone() } else { None }));
+    }
+    Ok(members)
 }
 
 async fn read_status(dialer: &Dialer, endpoint: &Endpoint) -> Result<EndpointReport> {
-    let s = dialer.connect(endpoint).await?.status(dialer.options().command_timeout).await?;
-    let MemberStatus { member_id, version, is_learner, raft_term: Term(term), .. } = &s;
+    let status = dialer.connect(endpoint).await?.status(dialer.options().command_timeout).await?;
+    Ok(report_status(endpoint, &status))
+}
+
+fn report_status(endpoint: &Endpoint, s: &MemberStatus) -> EndpointReport {
+    let MemberStatus { member_id, version, is_learner, raft_term: Term(term), .. } = s;
     let row = vec![
         endpoint.to_string(),
         format!("{:x}", member_id.0),
@@ -131,7 +150,7 @@ async fn read_status(dialer: &Dialer, endpoint: &Endpoint) -> Result<EndpointRep
         "raftTerm": term, "raftIndex": s.raft_index, "raftAppliedIndex": s.raft_applied_index,
         "errors": if s.errors.is_empty() { None } else { Some(&s.errors) },
     });
-    Ok(EndpointReport { line: row.join(", "), row, json: json!({"Endpoint": endpoint, "Status": status}) })
+    EndpointReport { line: row.join(", "), row, json: json!({"Endpoint": endpoint, "Status": status}) }
 }
 
 /// As in etcdctl, any alarm is an error.

@@ -120,7 +120,7 @@ impl CopyTarget {
         match self {
             Self::Directory(directory) => wait_for_path(directory, timeout)?,
             Self::Rclone(_) => {
-                if programs::in_path("rclone").is_empty() {
+                if !programs::is_in_path("rclone") {
                     wait_for_skipped_mounts(timeout);
                 }
             }

@@ -119,7 +119,7 @@ async fn run_with_input<T>(
     input: Stdio,
     read: impl AsyncFnOnce(Receiver) -> io::Result<T>,
 ) -> Result<T> {
-    ensure!(!programs::in_path("rclone").is_empty(), "rclone is not in PATH: install it");
+    ensure!(programs::is_in_path("rclone"), "rclone is not in PATH: install it");
     let rclone = programs::find("rclone")?;
     let mut command = child_command(Some(&programs::etcdtop()?), &rclone)?;
     command.args(args).env("RCLONE_ASK_PASSWORD", "false").env_remove("RCLONE_PROGRESS");

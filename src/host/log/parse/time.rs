@@ -1,5 +1,7 @@
 //! The forms of time in logs.
 
+use std::cell::{LazyCell, OnceCell};
+
 use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
@@ -63,21 +65,22 @@ fn word_end(bytes: &[u8], start: usize) -> Option<usize> {
 }
 
 /// Supplies the zone and the year for times that lack them.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Calendar {
-    zone: TimeZone,
-    tomorrow: Date,
+    /// The search for the zone of this host takes a millisecond, and most logs do not need it.
+    zone: LazyCell<TimeZone>,
+    tomorrow: OnceCell<Date>,
 }
 
 impl Default for Calendar {
     fn default() -> Self {
-        Self::new(TimeZone::UTC)
+        Self::new(|| TimeZone::UTC)
     }
 }
 
 impl Calendar {
-    pub(crate) fn new(zone: TimeZone) -> Self {
-        Self { tomorrow: zone.to_datetime(Timestamp::now() + SignedDuration::from_hours(24)).date(), zone }
+    pub(crate) const fn new(zone: fn() -> TimeZone) -> Self {
+        Self { zone: LazyCell::new(zone), tomorrow: OnceCell::new() }
     }
 
     /// Returns `None` outside the years 1970 to 2999, so that no calculation with the result overflows.
@@ -97,8 +100,11 @@ impl Calendar {
     fn within_last_year(&self, text: &str) -> Option<DateTime> {
         let (month, _) = (1..).zip(MONTHS).find(|(_, name)| text.starts_with(name))?;
         let day = text.get(4..6)?.trim_start().parse().ok()?;
-        let is_later = (month, day) > (self.tomorrow.month(), self.tomorrow.day());
-        let date = Date::new(self.tomorrow.year() - i16::from(is_later), month, day).ok()?;
+        let tomorrow = self
+            .tomorrow
+            .get_or_init(|| self.zone.to_datetime(Timestamp::now() + SignedDuration::from_hours(24)).date());
+        let is_later = (month, day) > (tomorrow.month(), tomorrow.day());
+        let date = Date::new(tomorrow.year() - i16::from(is_later), month, day).ok()?;
         Some(date.to_datetime(text.get(7..)?.parse().ok()?))
     }
 }

@@ -1,17 +1,20 @@
 //! Finds the system units that run members.
 
-use std::collections::BTreeSet;
-use std::path::Path;
+use std::collections::{BTreeSet, HashSet};
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::service::ServiceUnit;
-use crate::advice::installation::supervisor::{DEFAULT_UNIT, UNIT_DIRECTORIES};
-use crate::host::files::{HostFiles, file_name, has_extension, resolve, responding_entries};
+use crate::advice::installation::supervisor::{CONTROL_DIRECTORIES, DEFAULT_UNIT, UNIT_DIRECTORIES};
+use crate::host::files::{HostFiles, entries, file_name, has_extension, resolve, responding_entries};
 use crate::model::Ordered;
 
 /// A host has hundreds of units, and one inspection asks many times. Only the names are kept this long.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(60);
+
+const STARTED_UNITS: &str = "/run/systemd/units";
 
 static LAST_SEARCH: Mutex<Option<(Instant, Vec<String>)>> = Mutex::new(None);
 
@@ -36,20 +39,19 @@ pub(crate) fn member_units(host: &HostFiles) -> impl Iterator<Item = ServiceUnit
 }
 
 fn recall_or_search(host: &HostFiles) -> Vec<String> {
-    let last = LAST_SEARCH.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    if let Some((at, names)) = last
-        && at.elapsed() < SEARCH_INTERVAL
-    {
-        return names;
-    }
-    let names = search(host);
-    *LAST_SEARCH.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), names.clone()));
-    names
+    // A second thread waits for the search of the first.
+    let mut last = LAST_SEARCH.lock().unwrap_or_else(PoisonError::into_inner);
+    last.take_if(|(at, _)| at.elapsed() >= SEARCH_INTERVAL);
+    let (_, names) = last.get_or_insert_with(|| (Instant::now(), search(host)));
+    names.clone()
 }
 
 /// A configured `etcd.service` wins also while it is stopped. Otherwise a second etcd would hide that it is down.
 fn search(host: &HostFiles) -> Vec<String> {
-    let units = unit_names(host).into_iter().filter_map(|name| ServiceUnit::read(host, &name));
+    let listed = list_directories(host);
+    let is_listed = |path: &Path| listed.contains(path.as_os_str());
+    let names = unit_names(host, &listed);
+    let units = names.iter().filter_map(|name| ServiceUnit::read_among(host, name, &is_listed));
     let sorted = units.filter(ServiceUnit::runs_member).ordered_by_cached_key(|unit| {
         // Debian enables etcd when it installs the package.
         let has_defaults = unit.settings().is_ok_and(|settings| settings.client_url().is_none());
@@ -72,16 +74,26 @@ fn is_alias(host: &HostFiles, unit: &ServiceUnit<'_>) -> bool {
     resolve(&path).file_name() != path.file_name()
 }
 
+/// Returns the entries of all directories that can have a unit or its drop-in files, as paths of the host.
+/// A unit could be in 12 places, and most of them do not exist.
+fn list_directories(host: &HostFiles) -> HashSet<OsString> {
+    let directories = UNIT_DIRECTORIES.into_iter().chain(CONTROL_DIRECTORIES).chain([STARTED_UNITS]);
+    directories.flat_map(|directory| list(host, directory.as_ref())).map(Into::into).collect()
+}
+
+fn list(host: &HostFiles, directory: &Path) -> Vec<PathBuf> {
+    let Ok(path) = host.checked_path(directory) else { return Vec::new() };
+    entries(&path).map(|entry| directory.join(entry.file_name().unwrap_or_default())).collect()
+}
+
 /// An instance of a template has no file. It is known if it is enabled, has drop-in files, or runs.
-fn unit_names(host: &HostFiles) -> BTreeSet<String> {
+fn unit_names(host: &HostFiles, listed: &HashSet<OsString>) -> BTreeSet<String> {
     let mut paths = Vec::new();
-    for directory in UNIT_DIRECTORIES.into_iter().chain(["/run/systemd/units"]) {
-        for path in responding_entries(&host.path(directory)) {
-            if has_extension(&path, "wants") || has_extension(&path, "requires") {
-                paths.extend(responding_entries(&path));
-            }
-            paths.push(path);
+    for path in listed.iter().map(Path::new) {
+        if has_extension(path, "wants") || has_extension(path, "requires") {
+            paths.extend(list(host, path));
         }
+        paths.push(path.to_owned());
     }
     let mut names = BTreeSet::new();
     for path in &paths {

@@ -25,14 +25,23 @@ pub(crate) struct ServiceUnit<'a> {
 
 impl<'a> ServiceUnit<'a> {
     pub(crate) fn read(host: &'a HostFiles, name: &str) -> Option<Self> {
+        Self::read_among(host, name, &|_| true)
+    }
+
+    /// Like [`Self::read`], but tries only those entries of the unit directories that `may_exist`.
+    pub(super) fn read_among(
+        host: &'a HostFiles,
+        name: &str,
+        may_exist: &dyn Fn(&Path) -> bool,
+    ) -> Option<Self> {
         let (prefix, instance) = name.split_once('@').unwrap_or((name, ""));
         let mut names = vec![format!("{name}.service")];
         if !instance.is_empty() {
             names.push(format!("{prefix}@.service"));
         }
         let mut paths = names.iter().flat_map(|name| UNIT_DIRECTORIES.map(|d| Path::new(d).join(name)));
-        let mut files = vec![paths.find(|unit| host.exists(unit))?];
-        files.extend(find_drop_ins(host, &names));
+        let mut files = vec![paths.find(|unit| may_exist(unit) && host.exists(unit))?];
+        files.extend(find_drop_ins(host, &names, may_exist));
         let mut text = files.iter().filter_map(|file| host.read(file).ok()).join("\n");
         if text.contains('%') {
             for (specifier, value) in
@@ -59,7 +68,7 @@ impl<'a> ServiceUnit<'a> {
         for name in [slice.clone()].into_iter().chain(parents) {
             let mut paths = UNIT_DIRECTORIES.iter().map(|directory| Path::new(directory).join(&name));
             let mut files = Vec::from_iter(paths.find(|path| self.host.exists(path)));
-            files.extend(find_drop_ins(self.host, &[name]));
+            files.extend(find_drop_ins(self.host, &[name], &|_| true));
             limits.extend(find_limit(self.host, &files, key));
         }
         limits
@@ -209,10 +218,13 @@ fn find_limit(host: &HostFiles, files: &[PathBuf], key: &str) -> Option<(String,
     last.filter(|(value, _)| !value.is_empty() && value != "infinity")
 }
 
-fn find_drop_ins(host: &HostFiles, names: &[String]) -> Vec<PathBuf> {
+fn find_drop_ins(host: &HostFiles, names: &[String], may_exist: &dyn Fn(&Path) -> bool) -> Vec<PathBuf> {
     let mut drop_ins = BTreeMap::new();
     for (parent, name) in CONTROL_DIRECTORIES.iter().chain(&UNIT_DIRECTORIES).cartesian_product(names) {
         let directory = Path::new(parent).join(format!("{name}.d"));
+        if !may_exist(&directory) {
+            continue;
+        }
         for file in responding_entries(&host.path(&directory)).filter(|f| has_extension(f, "conf")) {
             let name = file.file_name().unwrap_or_default();
             drop_ins.entry(name.to_owned()).or_insert_with(|| directory.join(name));

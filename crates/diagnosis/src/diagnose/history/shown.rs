@@ -3,9 +3,10 @@
 //! A value of now covers several samples, and the member that a slow link counts for can change.
 //! So a chart of the samples would not end at the number in the table, and its past would change.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use itertools::Itertools;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::model::MemberId;
@@ -13,6 +14,9 @@ use crate::model::units::{shift_time, time_between};
 
 /// A time axis of 15 minutes is a little longer, because it has whole cells.
 const MAX_AGE: Duration = Duration::from_mins(16);
+/// Newer changes are all kept, also if there are several in a second.
+const EXACT_AGE: Duration = Duration::from_mins(1);
+const THIN_OUT_SECONDS: i64 = 10;
 /// The longest poll interval is a minute. Nothing is known about a longer time without a view.
 pub const MAX_PAUSE: Duration = Duration::from_secs(70);
 
@@ -23,7 +27,7 @@ pub(crate) type SeriesKey = (MemberId, &'static str);
 
 #[derive(Clone, Debug, Default)]
 pub struct ShownValues {
-    series: BTreeMap<SeriesKey, VecDeque<Change>>,
+    series: BTreeMap<SeriesKey, Vec<Change>>,
     /// The time of the last view.
     pub latest: Timestamp,
 }
@@ -44,20 +48,46 @@ impl ShownValues {
             *known = value.max(*known);
         }
         self.add(at, &highest);
+        if at.as_second() / THIN_OUT_SECONDS != self.latest.as_second() / THIN_OUT_SECONDS {
+            self.thin_out(at);
+        }
         self.latest = at;
     }
 
     fn add(&mut self, at: Timestamp, values: &BTreeMap<SeriesKey, f64>) {
-        let oldest = at.checked_sub(MAX_AGE).unwrap_or(Timestamp::MIN);
-        self.series.retain(|key, changes| {
+        for (key, changes) in &mut self.series {
             let value = values.get(key).copied();
-            if changes.back().and_then(|(_, last)| *last) != value {
-                changes.push_back((at, value));
+            if changes.last().and_then(|(_, last)| *last) == value {
+                continue;
             }
-            while changes.get(1).is_some_and(|(next, _)| *next < oldest) {
-                changes.pop_front();
+            // A cluster has hundreds of series, so their capacity must not double.
+            if changes.len() == changes.capacity() {
+                changes.reserve_exact(4 + changes.len() / 8);
             }
-            changes.len() > 1 || value.is_some()
+            changes.push((at, value));
+        }
+    }
+
+    /// Forgets old changes. Of the other ones that are not recent, each second keeps its highest value.
+    fn thin_out(&mut self, now: Timestamp) {
+        self.series.retain(|_, changes| {
+            let expired = changes.partition_point(|(at, _)| time_between(*at, now) > MAX_AGE);
+            // The last of them still holds at the start of the chart.
+            changes.drain(..expired.saturating_sub(1));
+            let mut next_seconds =
+                changes.iter().skip(2).map(|(at, _)| at.as_second()).collect_vec().into_iter();
+            changes.dedup_by(|(at, later), (start, earlier)| {
+                // A value that has lasted must not get the peak before it.
+                let is_replaced = next_seconds.next().is_some_and(|next| next <= at.as_second() + 1);
+                let (Some(later), Some(earlier)) = (later, earlier) else { return false };
+                if !is_replaced || at.as_second() != start.as_second() || time_between(*at, now) <= EXACT_AGE
+                {
+                    return false;
+                }
+                *earlier = earlier.max(*later);
+                true
+            });
+            changes.len() > 1 || changes.iter().any(|(_, value)| value.is_some())
         });
     }
 
@@ -103,6 +133,18 @@ mod tests {
             changes_after([(0, one), (1, one), (2, None), (3, one), (60, one), (200, one)]),
             [(0, one), (2, None), (3, one), (60, None), (200, one)]
         );
+    }
+
+    #[test]
+    fn fast_polls_keep_one_change_a_second_with_its_peak() {
+        let mut shown = ShownValues::default();
+        for poll in 0..4 * 3_600 {
+            let value = if poll == 4 * 3_000 + 2 { 9.0 } else { f64::from(poll % 2) };
+            shown.push(test_time() + Duration::from_millis(250) * poll, [(KEY, value)].into_iter());
+        }
+        assert!(shown.series[&KEY].capacity() < 1_400, "{}", shown.series[&KEY].capacity());
+        let peaks = shown.changes(KEY).filter(|(_, value)| *value == Some(9.0));
+        assert_eq!(peaks.map(|(at, _)| time_between(test_time(), at).as_secs()).collect_vec(), [3_000]);
     }
 
     #[test]
