@@ -3,8 +3,17 @@
 
 use super::{MinorVersion, Release};
 
-/// [`DEFECTS`] covers the releases of etcd up to this day: 3.5.37, 3.6.18 and 3.7.5.
-pub const KNOWN_ON: &str = "2026-12-16";
+/// [`DEFECTS`] covers etcd's changelogs up to this day.
+pub const KNOWN_ON: &str = "2026-12-28";
+
+/// The newest patch releases on [`KNOWN_ON`]. A changelog can list a fix before its release exists.
+const NEWEST_RELEASES: &[Release] =
+    &[Release(3, 4, 45), Release(3, 5, 37), Release(3, 6, 18), Release(3, 7, 5)];
+
+/// Returns whether this release existed on [`KNOWN_ON`].
+pub fn is_released(release: Release) -> bool {
+    NEWEST_RELEASES.iter().any(|newest| MinorVersion::from(*newest) == release.into() && release <= *newest)
+}
 
 /// A defect does harm under this condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +70,11 @@ impl Defect {
             condition => format!("{condition}: "),
         };
         let fixed = self.fix_for(release).or_else(|| self.fixed_in.iter().min().copied());
-        let fixed = fixed.map_or_else(String::new, |fixed| format!("; fixed in {fixed}"));
+        let fixed = match fixed {
+            Some(fixed) if is_released(fixed) => format!("; fixed in {fixed}"),
+            Some(fixed) => format!("; fix announced for {fixed}"),
+            None => String::new(),
+        };
         format!("{when}{} ({}{fixed})", self.what, self.source)
     }
 }
@@ -72,9 +85,9 @@ pub(crate) fn defects_of(release: Release) -> impl Iterator<Item = &'static Defe
 }
 
 /// Returns the first patch release with all known fixes for the defects of `release`.
-/// `None` if no patch release fixes any.
+/// `None` if no patch release fixes any. An announced fix does not count, because the user cannot install it.
 pub(crate) fn last_fix_for(release: Release) -> Option<Release> {
-    defects_of(release).filter_map(|d| d.fix_for(release)).max()
+    defects_of(release).filter_map(|d| d.fix_for(release)).filter(|fixed| is_released(*fixed)).max()
 }
 
 /// Minor versions without support, and since when (UTC).
@@ -116,6 +129,7 @@ pub const DEFECTS: &[Defect] = &[
     Defect {
         what: "members can have different data after a crash",
         since: Release(3, 5, 0),
+        // 3.5.3 fixes this issue. Later fixes of lost data are why etcd recommends 3.5.6 for production.
         fixed_in: &[Release(3, 5, 6)],
         condition: DefectCondition::AlwaysDataLoss,
         source: "etcd#13766",
@@ -135,6 +149,55 @@ pub const DEFECTS: &[Defect] = &[
         source: "etcd#14733",
     },
     Defect {
+        what: "the files of an interrupted defragmentation can corrupt the data",
+        since: Release(3, 4, 0),
+        fixed_in: &[Release(3, 4, 4)],
+        condition: DefectCondition::Defragmentation,
+        source: "etcd#11613",
+    },
+    Defect {
+        what: "a confirmed write can be lost",
+        since: Release(3, 4, 0),
+        fixed_in: &[Release(3, 4, 21), Release(3, 5, 5)],
+        condition: DefectCondition::Other("at a crash of the only member"),
+        source: "etcd#14370",
+    },
+    Defect {
+        what: "members can have different data after a restart",
+        since: Release(3, 4, 0),
+        fixed_in: &[Release(3, 4, 8)],
+        condition: DefectCondition::Other("with authentication enabled"),
+        source: "etcd#11652",
+    },
+    Defect {
+        what: "members can have different data after a snapshot from the leader",
+        since: Release(3, 4, 0),
+        fixed_in: &[Release(3, 4, 22), Release(3, 5, 6)],
+        condition: DefectCondition::Other("with authentication enabled"),
+        source: "etcd#14571",
+    },
+    Defect {
+        what: "members can have different data after a restart",
+        since: Release(3, 4, 0),
+        fixed_in: &[Release(3, 4, 20)],
+        condition: DefectCondition::Other("with negative lease ids"),
+        source: "etcd#14239",
+    },
+    Defect {
+        what: "a part of the transaction can be applied",
+        since: Release(3, 5, 5),
+        fixed_in: &[Release(3, 5, 17)],
+        condition: DefectCondition::Other("when a transaction with writes fails"),
+        source: "etcd#18799",
+    },
+    Defect {
+        what: "the revision can decrease",
+        since: Release(3, 4, 0),
+        fixed_in: &[Release(3, 4, 32), Release(3, 5, 14)],
+        condition: DefectCondition::Other("at a crash during a compaction"),
+        source: "etcd#17780",
+    },
+    Defect {
         what: "members can have different data",
         since: Release(3, 4, 0),
         fixed_in: &[Release(3, 7, 0)],
@@ -146,7 +209,7 @@ pub const DEFECTS: &[Defect] = &[
         since: Release(3, 4, 0),
         fixed_in: &[Release(3, 5, 37), Release(3, 6, 18), Release(3, 7, 5)],
         condition: DefectCondition::Other("at a power loss after a defragmentation"),
-        source: "code of 3.6.18",
+        source: "etcd#23097",
     },
     Defect {
         what: "the snapshot can be lost, because its directory is not synced",
@@ -156,18 +219,25 @@ pub const DEFECTS: &[Defect] = &[
         source: "etcd#22314",
     },
     Defect {
+        what: "a request to the HTTP gateway can act as the user in etcd's own certificate",
+        since: Release(3, 4, 0),
+        fixed_in: &[Release(3, 5, 38), Release(3, 6, 19), Release(3, 7, 6)],
+        condition: DefectCondition::Other("with authentication and --client-cert-auth"),
+        source: "etcd#23150",
+    },
+    Defect {
         what: "a request with an empty range end is checked for one key, and can reach all keys after it",
         since: Release(3, 4, 0),
         fixed_in: &[Release(3, 5, 37), Release(3, 6, 18), Release(3, 7, 5)],
         condition: DefectCondition::Other("with authentication enabled"),
-        source: "code of 3.6.18",
+        source: "etcd#22867",
     },
     Defect {
-        what: "under NOSPACE, deletes bypass permissions",
+        what: "during a NOSPACE or CORRUPT alarm, requests bypass permissions",
         since: Release(3, 4, 0),
         fixed_in: &[Release(3, 5, 36)],
         condition: DefectCondition::Other("with authentication enabled"),
-        source: "code of 3.5.36",
+        source: "etcd#22386",
     },
     Defect {
         what: "connections without a handshake use up the memory; Kubernetes is affected too",
@@ -198,6 +268,13 @@ pub const DEFECTS: &[Defect] = &[
         source: "CVE-2026-33413, CVE-2026-33343",
     },
     Defect {
+        what: "LeaseTimeToLive returns the names of keys that the user may not read",
+        since: Release(3, 4, 0),
+        fixed_in: &[Release(3, 4, 26), Release(3, 5, 9)],
+        condition: DefectCondition::Other("with authentication enabled"),
+        source: "etcd#15815",
+    },
+    Defect {
         what: "revoked client certificates are accepted",
         since: Release(3, 5, 8),
         fixed_in: &[Release(3, 5, 32), Release(3, 6, 13), Release(3, 7, 0)],
@@ -206,17 +283,59 @@ pub const DEFECTS: &[Defect] = &[
     },
     Defect {
         what: "a process that was suspended can return old data",
-        since: Release(3, 4, 0),
+        since: Release(3, 4, 20),
         fixed_in: &[Release(3, 4, 42), Release(3, 5, 28), Release(3, 6, 9)],
         condition: DefectCondition::Always,
         source: "changelog 3.6.9",
     },
     Defect {
-        what: "watchers can miss events around a compaction",
-        since: Release(3, 5, 0),
-        fixed_in: &[Release(3, 5, 18)],
+        what: "a read can return an entry that was just deleted from the db",
+        since: Release(3, 4, 0),
+        fixed_in: &[Release(3, 4, 30), Release(3, 5, 12)],
         condition: DefectCondition::Always,
-        source: "changelog 3.5.13, 3.5.18",
+        source: "etcd#17230",
+    },
+    Defect {
+        what: "watchers can miss events around a compaction",
+        since: Release(3, 4, 0),
+        fixed_in: &[Release(3, 4, 36), Release(3, 5, 18)],
+        condition: DefectCondition::Always,
+        source: "etcd#17529, etcd#18089, etcd#19179",
+    },
+    Defect {
+        what: "a progress notification can arrive before earlier events, so watchers can miss them",
+        since: Release(3, 4, 0),
+        fixed_in: &[Release(3, 4, 25), Release(3, 5, 8)],
+        condition: DefectCondition::Other("when a watcher requests its progress"),
+        source: "etcd#15220",
+    },
+    Defect {
+        what: "watchers can get old events again",
+        since: Release(3, 4, 0),
+        fixed_in: &[Release(3, 4, 25), Release(3, 5, 8)],
+        condition: DefectCondition::Other("after a snapshot from the leader"),
+        source: "etcd#15271",
+    },
+    Defect {
+        what: "the watcher can get older events",
+        since: Release(3, 4, 0),
+        fixed_in: &[Release(3, 4, 38), Release(3, 5, 22), Release(3, 6, 2)],
+        condition: DefectCondition::Other("with a watch from a future revision"),
+        source: "etcd#20221",
+    },
+    Defect {
+        what: "other watchers can miss events while they catch up",
+        since: Release(3, 4, 0),
+        fixed_in: &[Release(3, 4, 38), Release(3, 5, 24), Release(3, 6, 6)],
+        condition: DefectCondition::Other("with a watch from revision -1"),
+        source: "etcd#20707",
+    },
+    Defect {
+        what: "a refused watch can close another watch of the client",
+        since: Release(3, 4, 0),
+        fixed_in: &[Release(3, 4, 22), Release(3, 5, 6)],
+        condition: DefectCondition::Other("with authentication enabled"),
+        source: "etcd#14563",
     },
     FAILED_DEFRAGMENTATION_CRASHES,
     FORMER_LEADER_REVOKES_LEASES,
@@ -237,7 +356,7 @@ pub const DEFECTS: &[Defect] = &[
     Defect {
         what: "many reads can starve watchers; the fix needs --listen-client-http-urls, too",
         since: Release(3, 4, 0),
-        fixed_in: &[Release(3, 5, 8)],
+        fixed_in: &[Release(3, 4, 25), Release(3, 5, 8)],
         condition: DefectCondition::Other("in large clusters with TLS"),
         source: "etcd#15402",
     },
@@ -253,7 +372,7 @@ pub const DEFECTS: &[Defect] = &[
         since: Release(3, 7, 0),
         fixed_in: &[Release(3, 7, 4)],
         condition: DefectCondition::Other("with entries of 3.5 in the WAL"),
-        source: "code of 3.7.4",
+        source: "etcd#22804",
     },
     Defect {
         what: "no member can be added while another one is down",
@@ -330,10 +449,31 @@ mod tests {
             ("3.4.45", "CVE-2026-73500", true),
             ("3.7.0", "CVE-2026-73500", true),
             ("3.7.1", "CVE-2026-73500", false),
+            // The defect came with a patch release.
+            ("3.5.4", "etcd#18799", false),
+            ("3.5.5", "etcd#18799", true),
             // Only a newer minor version has the fix.
             ("3.6.99", "etcd#18667", true),
         ] {
             assert_eq!(sources(version).contains(&source), affected, "{source} in {version}");
+        }
+    }
+
+    #[test]
+    fn announced_fix_is_listed_but_not_advised() {
+        let old = Release(3, 6, 17);
+        let gateway = defects_of(old).find(|d| d.source == "etcd#23150").unwrap();
+        assert!(gateway.describe(old).ends_with("(etcd#23150; fix announced for 3.6.19)"));
+        assert!(!gateway.affects(Release(3, 6, 19)));
+        assert_eq!(last_fix_for(old), Some(Release(3, 6, 18)));
+    }
+
+    #[test]
+    fn newest_releases_get_no_warning_and_no_advice_to_update() {
+        for &newest in NEWEST_RELEASES {
+            assert_eq!(last_fix_for(newest), None, "{newest}");
+            let warns = [DefectCondition::AlwaysDataLoss, DefectCondition::Defragmentation];
+            assert!(defects_of(newest).all(|d| !warns.contains(&d.condition)), "{newest}");
         }
     }
 
