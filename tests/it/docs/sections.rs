@@ -1,15 +1,13 @@
 //! Generates the sections of reference pages from the tables of rules, signals, messages and settings.
+//! The pages leave out the explanations and the steps, because the program prints them.
 
 use etcdtop::advice::causes::{CauseKind, Remedy};
-use etcdtop::advice::next_step::Reader;
 use etcdtop::diagnose::signals::all_signals;
 use etcdtop::diagnose::{Onset, RULE_GROUPS};
-use etcdtop::model::ConnectionFlags;
 use etcdtop::model::host::settings::table::SETTINGS;
 use etcdtop::model::host::settings::table::Treatment::{Compared, Skipped};
-use etcdtop::model::installation::InstallationKind;
 use etcdtop::model::log::Cause;
-use etcdtop::model::version::known_defects::{DEFECTS, Defect, KNOWN_ON};
+use etcdtop::model::version::known_defects::{DEFECTS, Defect, KNOWN_ON, is_released};
 use itertools::Itertools;
 use strum::IntoEnumIterator;
 
@@ -29,22 +27,24 @@ pub fn findings() -> String {
             let section = page.split("\n##").find(|section| section.starts_with(&format!("# `{name}`")));
             let list = section.unwrap_or_default().lines().filter(|line| line.starts_with("- ")).join("\n");
             assert!(
-                list.starts_with("- when: "),
-                "findings.md needs the section ### `{name}` with a line \"- when:\""
+                !list.is_empty(),
+                "findings.md needs the section ### `{name}` with a line such as \"- warning: its condition\""
             );
-            out.push_str(&format!("\n### `{name}`{delay}\n\n{}\n\n{list}\n", rule.meaning));
+            out.push_str(&format!("\n### `{name}`{delay}\n\n{list}\n"));
         }
     }
     out.push_str(&format!(
         "\n## Known defects of etcd releases\n\n\
-         The table covers the releases up to {KNOWN_ON}.\n\
-         `upgrade-check`, `version_known_bad` and the preflight checks of a defragmentation use this table. A minor version without a \
-         fix in the\n\
-         last column has the defect in all of its releases if it is older than the ones that are named.\n\n\
+         The table covers etcd's changelogs up to {KNOWN_ON}. `upgrade-check`, `version_known_bad` and the plan of a \
+         defragmentation use it.\n\
+         If only later minor versions have a fix, the defect stays in all patch releases of yours.\n\
+         An announced fix had no release on that day, so etcdtop does not advise an update for it.\n\n\
          | what can happen | when | source | from | fixed in |\n|---|---|---|---|---|\n",
     ));
     for defect in DEFECTS {
-        let fixed: Vec<_> = defect.fixed_in.iter().map(ToString::to_string).collect();
+        let mut fixed = defect.fixed_in.iter().map(|&release| {
+            if is_released(release) { release.to_string() } else { format!("{release} (announced)") }
+        });
         let when = Some(defect.condition.describe()).filter(|w| !w.is_empty()).unwrap_or("always");
         let Defect { what, source, since, .. } = defect;
         out.push_str(&format!("| {what} | {when} | {source} | {since} | {} |\n", fixed.join(", ")));
@@ -56,16 +56,13 @@ pub fn findings() -> String {
 pub fn signals() -> String {
     let mut out = String::new();
     for (layer, signals) in &all_signals().chunk_by(|signal| signal.layer) {
-        out += &format!(
-            "\n## {layer:?}\n\n| signal | on screen | meaning | limits | source |\n|---|---|---|---|---|\n"
-        )
-        .replace("Cpu", "CPU");
+        out += &format!("\n## {layer:?}\n\n| signal | on screen | limits | source |\n|---|---|---|---|\n")
+            .replace("Cpu", "CPU");
         for signal in signals {
             out += &format!(
-                "| `{}` | {} | {} | {} | {} |\n",
+                "| `{}` | {} | {} | {} |\n",
                 signal.name,
                 signal.label(),
-                signal.meaning,
                 signal.describe_limits(),
                 signal.source
             );
@@ -85,33 +82,25 @@ pub fn messages() -> String {
         (CauseKind::Advice, "Remarks on settings"),
         (CauseKind::Noise, "Noise"),
     ] {
-        out.push_str(&format!("\n## {title}\n"));
+        out.push_str(&format!("\n## {title}\n\n"));
         out.extend(Cause::iter().filter(|cause| cause.row().kind == kind).map(describe_cause));
     }
     out
 }
 
+/// Links the repairs that depend on the other members, which a log does not show.
 fn describe_cause(cause: Cause) -> String {
     let (name, row): (&str, _) = (cause.into(), cause.row());
-    let advice = cause.advice(&InstallationKind::Systemd.into());
-    let advice =
-        advice.map(|next| link_runbooks(&next.print(Reader::Shell, &ConnectionFlags::default()).to_string()));
-    let next = advice.as_deref().unwrap_or(match row.remedy {
+    let repair = match row.remedy {
         Remedy::OneCluster | Remedy::UnknownCluster => {
-            "[compare both sides](../runbooks/member-down.md#another-cluster-sends-to-a-member)"
+            " ([repair](../runbooks/member-down.md#another-cluster-sends-to-a-member))"
         }
-        _ => "see [new data for a member](../runbooks/member-down.md#new-data-for-a-member)",
-    });
-    format!("\n### `{name}`: {}\n\n{next}\n", row.text)
-}
-
-/// Turns the path of a runbook at the end of a step into a link.
-fn link_runbooks(steps: &str) -> String {
-    let linked = steps.split("; ").map(|step| match step.split_once("etcdtop/docs/") {
-        Some((text, page)) => format!("{text}[{page}](../{page})"),
-        None => step.to_owned(),
-    });
-    linked.format("; ").to_string()
+        Remedy::NewData | Remedy::Membership => {
+            " ([repair](../runbooks/member-down.md#new-data-for-a-member))"
+        }
+        Remedy::OnHost(_) | Remedy::OnPeer(_) | Remedy::Flags { .. } | Remedy::MayReplace(_) => "",
+    };
+    format!("- `{name}`: {}{repair}\n", row.text)
 }
 
 /// Returns the table of `docs/reference/etcd-settings.md`.
