@@ -12,10 +12,12 @@ export CARGO_PROFILE_DEV_DEBUG ?= false
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 BUILD_TOOLS := $(CARGO) build --release --locked --bin etcdtop --example tools
 TOOLS := $(TARGET)/release/examples/tools
-# BENCH_PROGRAM=FILE measures that program, such as the one of `make dist`. The slow profile is not needed then.
-BENCH_PROFILE := $(if $(BENCH_PROGRAM),release,dist)
-BUILD_BENCH := $(CARGO) build --profile $(BENCH_PROFILE) --locked --bin etcdtop --example tools
-BENCH := $(TARGET)/$(BENCH_PROFILE)/examples/tools bench
+# The benchmarks measure the program of `make dist`, unless BENCH_PROGRAM=FILE names another one.
+DIST_PROGRAM := target/static/$(shell uname -m)-unknown-linux-gnu/dist/etcdtop
+MEASURED := $(or $(BENCH_PROGRAM),$(DIST_PROGRAM))
+INSTALLED := $(TARGET)/release/etcdtop
+BUILD_BENCH := $(BUILD_TOOLS) $(if $(BENCH_PROGRAM),,&& tools/scripts/build-dist)
+BENCH := BENCH_PROGRAM=$(MEASURED) $(TOOLS) bench
 
 .DEFAULT_GOAL := help
 # The levels of tests must not share the machine.
@@ -104,11 +106,12 @@ lint-release: ## check licences, bans, workflows and shell scripts, and compile 
 
 check: lint test ## make lint, then make test
 
-bench: rust ## measure the whole program, compared with etcdctl, htop, btop, jq and ss; for saves to a second disk: BENCH_OTHER_DISK=DIRECTORY
+bench: rust ## measure the whole program, compared with etcdctl, htop, btop, jq and ss; for saves to a second disk: BENCH_OTHER_DISK=DIRECTORY; the last part takes MINUTES=120; needs micromamba and Go
 	@tools/scripts/fetch-tools demo
 	@$(BUILD_BENCH)
-	@$(BENCH) dashboard
-	@$(BENCH) status
+	@for program in $(INSTALLED) $(MEASURED); do echo "$$program:"; \
+	for part in status dashboard; do BENCH_PROGRAM=$$program $(TOOLS) bench $$part || exit; done; done
+	@$(BENCH) commands
 	@$(BENCH) aged
 	@$(BENCH) defrag --overhead
 	@$(BENCH) snapshot
@@ -117,6 +120,7 @@ bench: rust ## measure the whole program, compared with etcdctl, htop, btop, jq 
 	@$(BENCH) log
 	@$(BENCH) load
 	@$(BENCH) reaction
+	@$(BENCH) memory $(or $(MINUTES),120) $(INSTALLED) $(MEASURED)
 
 bench-reaction: rust ## measure only how fast the dashboard follows the faults of the lab; for a part: CASES="slow-disk leader"; needs strace
 	@tools/scripts/fetch-tools demo

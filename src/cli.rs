@@ -63,6 +63,7 @@ pub use output::install_error_reports;
 use color_eyre::{Report, Result};
 
 use crate::config::check_variables;
+use crate::host::keep_stored_setups;
 use crate::model::Part;
 use crate::model::text::quoted_path;
 use crate::os::mounts;
@@ -125,6 +126,10 @@ fn run_command(cli: &Cli) -> Result<Exit> {
         ));
     }
     cli.check_plugin_flags()?;
+    if matches!(cli.command, Some(Command::Status | Command::Health | Command::Endpoint(_) | Command::Get(_)))
+    {
+        keep_stored_setups();
+    }
     if !matches!(cli.command, Some(Command::Flags | Command::Completions { .. } | Command::Man { .. })) {
         warn_about_unused_input(global)?;
     }

@@ -30,7 +30,7 @@ pub use data::unused::{DirectoryStamp, has_unique_writes, used_data_dir};
 pub use discovery::client_access::ClientAccess;
 pub(crate) use discovery::containers::{compose_project, container_endpoint};
 pub use discovery::containers::{container_data, container_with_data};
-pub use discovery::distribution::{moved_manifest, pod_setups, stored_setups};
+pub use discovery::distribution::{keep_stored_setups, moved_manifest, pod_setups, stored_setups};
 pub(crate) use discovery::launcher::{
     describe_needed_token, distribution_snapshot_directories, is_snapshot_of_member,
 };

@@ -397,6 +397,7 @@ pub(crate) fn delete_request(prefix: &[u8]) -> DeleteRequest {
         sample_bytes: Bytes(128 << 10),
         largest: Bytes(2 << 10),
         has_kubernetes_objects: false,
+        in_use: None,
     };
     let target = KeyTarget { key: prefix.into(), is_prefix: true };
     DeleteRequest { target, size: Some(size), directory: Some("/backups".into()), is_resumed: false }

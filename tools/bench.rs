@@ -2,6 +2,7 @@
 
 pub mod aged;
 pub mod browser;
+pub mod commands;
 pub mod dashboard;
 pub mod defrag;
 pub mod defrag_clients;
@@ -12,6 +13,7 @@ pub mod fleet;
 pub mod keys;
 pub mod load;
 pub mod log;
+pub mod memory;
 pub mod prometheus;
 pub mod reaction;
 pub mod size;

@@ -25,9 +25,10 @@ use color_eyre::Result;
 use color_eyre::eyre::bail;
 
 const USAGE: &str =
-    "usage: tools bench aged|browser|dashboard|defrag|defrag-forecast|fleet|keys|load|log|prometheus|snapshot|status
+    "usage: tools bench aged|browser|commands|dashboard|defrag|defrag-forecast|fleet|keys|load|log|prometheus|snapshot|status
        tools bench defrag-clients [small|2s|30s|leader|wal|tls|auth]...
        tools bench reaction [kill|stop|hang|cut-off|cut-off-put|slow-network|slow-disk|quota|leader|follower]...
+       tools bench memory MINUTES PROGRAM...
        tools bench size GIB MEMBERS ROUND_TRIP_MS
        tools soak [MINUTES [VERSION | ROUND]...]
        tools screenshots DIRECTORY [PART]
@@ -42,6 +43,10 @@ fn main() -> Result<ExitCode> {
         ["bench", "defrag-forecast"] => bench::defrag_forecast::main()?,
         ["bench", "fleet"] => bench::fleet::main()?,
         ["bench", "browser"] => bench::browser::main()?,
+        ["bench", "commands"] => bench::commands::main()?,
+        ["bench", "memory", minutes, ref programs @ ..] => {
+            bench::memory::measure(Duration::from_mins(minutes.parse()?), programs)?;
+        }
         ["bench", "keys"] => bench::keys::main()?,
         ["bench", "load"] => bench::load::main()?,
         ["bench", "log"] => bench::log::main()?,

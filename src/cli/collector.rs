@@ -7,7 +7,7 @@ use std::time::Duration;
 use color_eyre::Result;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::connect::{first_poll, print_endpoint_hint, read_journal};
+use super::connect::{first_poll, print_endpoint_hint, read_journal, remember_cluster, wait_for_members};
 use crate::config::Settings;
 use crate::diagnose::history::ClusterHistory;
 use crate::diagnose::{
@@ -17,7 +17,7 @@ use crate::model::{ClusterEvidence, ClusterView, MemberState, MemberView};
 use crate::ops::journal::evidence::operation_evidence;
 use crate::ops::journal::history::OperationHistory;
 use crate::ops::journal::other_operation::{LockStatus, OtherOperation, read_lock};
-use crate::os::task::{TaskGroup, spawn, spawn_blocking};
+use crate::os::task::{Task, TaskGroup, spawn, spawn_blocking};
 use crate::poll::{ClusterPoller, PollOptions};
 
 /// A short command waits this long for the files of this host. A db that must be verified can take minutes.
@@ -46,13 +46,19 @@ pub struct Collector {
     is_usage_wanted: bool,
     usage_task: Option<TaskGroup>,
     lease_path_task: Option<TaskGroup>,
+    /// The first part of [`Self::read_sources`], if it has started early.
+    preparation: Option<Task<()>>,
 }
 
 impl Collector {
     /// Polls until the state of every member is known.
     pub async fn start(settings: &Settings, options: PollOptions) -> Result<Self> {
         let (poll, evidence) = first_poll(settings, options).await?;
-        Ok(Self {
+        Ok(Self::new(poll, evidence))
+    }
+
+    fn new(poll: ClusterPoller, evidence: Arc<ClusterEvidence>) -> Self {
+        Self {
             poll,
             evidence,
             diagnoser: Diagnoser::default(),
@@ -63,12 +69,19 @@ impl Collector {
             is_usage_wanted: false,
             usage_task: None,
             lease_path_task: None,
-        })
+            preparation: None,
+        }
     }
 
     /// Polls once, and reads what takes no longer than [`HOST_TIMEOUT`].
     pub async fn once(settings: &Settings, options: PollOptions, reach: Reach) -> Result<Self> {
-        let mut collector = Self::start(settings, options).await?;
+        let (poll, view) = wait_for_members(options).await?;
+        let mut preparation = None;
+        if reach == Reach::ClusterAndHost {
+            preparation = Some(spawn(poll.handle().prepare_inspection(Arc::clone(&view))));
+        }
+        let evidence = remember_cluster(settings, &poll, view).await;
+        let mut collector = Self { preparation, ..Self::new(poll, evidence) };
         collector.read_sources(reach, HOST_TIMEOUT).await;
         print_endpoint_hint(settings, &collector.evidence);
         Ok(collector)
@@ -165,7 +178,13 @@ impl Collector {
         let mut host = None;
         if reads_host {
             let (poll, evidence) = (self.poll.handle(), Arc::clone(&self.evidence));
-            host = Some(spawn(async move { poll.read_and_inspect_host(evidence).await }));
+            let early = self.preparation.take();
+            let preparation =
+                early.unwrap_or_else(|| spawn(poll.clone().prepare_inspection(Arc::clone(&evidence))));
+            host = Some(spawn(async move {
+                drop(preparation.await);
+                poll.finish_inspection(evidence).await
+            }));
         }
         let started_at = Instant::now();
         self.read_operations().await;

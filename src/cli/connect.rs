@@ -151,18 +151,28 @@ pub async fn poll_cluster(
     Ok((poll, view))
 }
 
+/// Compares the first view with earlier runs, and remembers it for later ones.
+pub async fn remember_cluster(
+    settings: &Settings,
+    poll: &ClusterPoller,
+    view: Arc<ClusterEvidence>,
+) -> Arc<ClusterEvidence> {
+    let view = poll.handle().check_memory(view).await;
+    known_members::remember(settings, &view);
+    view
+}
+
 /// Like [`poll_cluster`], but prints nothing.
 pub async fn first_poll(
     settings: &Settings,
     options: PollOptions,
 ) -> Result<(ClusterPoller, Arc<ClusterEvidence>)> {
     let (poll, view) = wait_for_members(options).await?;
-    let view = poll.handle().check_memory(view).await;
-    known_members::remember(settings, &view);
+    let view = remember_cluster(settings, &poll, view).await;
     Ok((poll, view))
 }
 
-/// Like [`first_poll`], but neither compares the cluster with earlier runs nor remembers it.
+/// Like [`first_poll`], without [`remember_cluster`].
 pub async fn wait_for_members(options: PollOptions) -> Result<(ClusterPoller, Arc<ClusterEvidence>)> {
     let limit = first_poll_timeout(&options);
     let poll = ClusterPoller::start(options);

@@ -172,13 +172,18 @@ impl PollHandle {
         evidence
     }
 
-    /// Does [`Self::read_host_and_logs`], and then [`Self::inspect_host`].
-    pub(crate) async fn read_and_inspect_host(&self, evidence: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
-        let (read, ()) = tokio::join!(
-            self.read_host_and_logs(Arc::clone(&evidence)),
-            self.local.prepare_inspection(&evidence)
-        );
-        Box::pin(self.inspect_host(read)).await
+    /// Reads the values and logs of this host, and starts its inspection.
+    /// This does not need the result of [`Self::check_memory`], so both can run at the same time.
+    pub(crate) async fn prepare_inspection(self, evidence: Arc<ClusterEvidence>) {
+        tokio::join!(self.host.read_with_logs(&evidence), self.local.prepare_inspection(&evidence));
+    }
+
+    /// Adds all evidence about this host to `evidence`, after [`Self::prepare_inspection`].
+    pub(crate) async fn finish_inspection(&self, mut evidence: Arc<ClusterEvidence>) -> Arc<ClusterEvidence> {
+        self.host.attach(Arc::make_mut(&mut evidence));
+        self.local.finish_inspection(Arc::clone(&evidence)).await;
+        self.local.attach(Arc::make_mut(&mut evidence));
+        evidence
     }
 
     /// Adds the liveness probe of the member on this host to `evidence`. All later views have it too.

@@ -326,16 +326,31 @@ impl LocalPoller {
     }
 
     pub(super) async fn inspect(&self, evidence: Arc<ClusterEvidence>) {
+        self.prepare_inspection(&evidence).await;
+        self.finish_inspection(evidence).await;
+    }
+
+    /// Does the part of [`Self::inspect`] that needs no other reading of this host.
+    pub(super) async fn prepare_inspection(&self, evidence: &Arc<ClusterEvidence>) {
         if let Some(missing) = self.file_access.run(MANIFEST_TIMEOUT, |()| find_missing_programs()).await {
             self.evidence().missing_programs = missing;
         }
+        if evidence.connection.pods.is_some() {
+            return;
+        }
+        self.read_liveness_probe(evidence).await;
+        if self.may_have_member(evidence) {
+            self.file_access.run(MANIFEST_TIMEOUT, |()| search_units(&HostFiles::this())).await;
+        }
+    }
+
+    pub(super) async fn finish_inspection(&self, evidence: Arc<ClusterEvidence>) {
         // The etcd of this host is not the cluster of the kubeconfig, even if it has one of its URLs.
         if let Some(pods) = &evidence.connection.pods {
             let reports = report_pods(&pods.context, &evidence).await;
             self.evidence().pod_reports = reports;
             return;
         }
-        self.read_liveness_probe(&evidence).await;
         let probes = if self.may_have_member(&evidence) {
             self.inspect_member(&evidence).await
         } else {
@@ -344,13 +359,6 @@ impl LocalPoller {
         self.evidence().peer_probes = probes;
         self.link_reader.forget_addresses();
         self.read_links(&evidence).await;
-    }
-
-    /// Does the slowest part of [`Self::inspect`], which needs no other evidence.
-    pub(super) async fn prepare_inspection(&self, evidence: &ClusterEvidence) {
-        if evidence.connection.pods.is_none() && self.may_have_member(evidence) {
-            self.file_access.run(MANIFEST_TIMEOUT, |()| search_units(&HostFiles::this())).await;
-        }
     }
 
     /// Reads only the manifest, so a plan can wait for it also during an incident.

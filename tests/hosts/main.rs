@@ -20,6 +20,7 @@ mod restore;
 #[path = "../common/screen.rs"]
 mod screen;
 mod supervisors;
+mod system_calls;
 mod terminal;
 mod tls;
 mod triage;

@@ -63,7 +63,7 @@ fn time_keys(dashboard: &mut Run, input: &str, text: &str) -> Result<Duration> {
     Ok(dashboard.wait(text, LIMIT)?.saturating_sub(sent_at))
 }
 
-async fn put_all(
+pub(super) async fn put_all(
     client: &mut Client,
     keys: Range<usize>,
     size: usize,

@@ -179,7 +179,7 @@ pub fn main() -> Result<()> {
         etcdtop_idle.cpu_percent
     );
     println!(
-        "| memory, same | {} | {:.1} MiB | 25 MiB, for the program of make dist |",
+        "| memory, same | {} | {:.1} MiB | 25 MiB |",
         monitor_values(&|t| format!("{:.1} MiB", t.1.memory)),
         etcdtop_idle.memory
     );

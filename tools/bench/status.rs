@@ -1,4 +1,4 @@
-//! Compares `etcdtop status` with `etcdctl endpoint status`, on three idle members of this host.
+//! Compares `endpoint status --cluster` and `status` with that command of etcdctl, on three idle members of this host.
 
 use std::process::Command;
 use std::time::Instant;
@@ -27,24 +27,22 @@ pub async fn main() -> Result<()> {
     let home = tempfile::tempdir()?;
 
     let mut etcdctl = Command::new(&cluster.binaries().etcdctl);
-    etcdctl.args(["--endpoints", &endpoints, "endpoint", "status"]);
-    let mut etcdtop = Command::new(program()?);
-    etcdtop.args(["--endpoints", &endpoints, "status"]);
-    for directory in ["XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME"] {
-        etcdtop.env(directory, home.path());
+    etcdctl.args(["--endpoints", &endpoints, "endpoint", "status", "--cluster"]);
+    for (line, goal) in [("endpoint status --cluster", 0.5), ("status", 1.0)] {
+        let mut etcdtop = Command::new(program()?);
+        etcdtop.args(["--endpoints", &endpoints]).args(line.split(' '));
+        for directory in ["XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME"] {
+            etcdtop.env(directory, home.path());
+        }
+        let mut peer_times = Vec::new();
+        let mut own_times = Vec::new();
+        for _ in 0..RUNS {
+            peer_times.push(run_milliseconds(&mut etcdctl)?);
+            own_times.push(run_milliseconds(&mut etcdtop)?);
+        }
+        let peer = quantile_of(peer_times, 0.5);
+        let own = quantile_of(own_times, 0.5);
+        println!("| {line} | {peer:.1} ms | {own:.1} ms: ratio {:.2} | ratio {goal} |", own / peer);
     }
-
-    let mut peer_times = Vec::new();
-    let mut own_times = Vec::new();
-    for _ in 0..RUNS {
-        peer_times.push(run_milliseconds(&mut etcdctl)?);
-        own_times.push(run_milliseconds(&mut etcdtop)?);
-    }
-    let peer = quantile_of(peer_times, 0.5);
-    let own = quantile_of(own_times, 0.5);
-    let ratio = own / peer;
-    println!(
-        "| status and etcdctl endpoint status | {peer:.1} ms | {own:.1} ms: ratio {ratio:.2} | ratio 2 |"
-    );
     Ok(())
 }

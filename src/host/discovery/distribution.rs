@@ -5,7 +5,9 @@
 //! see `Usage`. For example, on a node of kubeadm that also has Debian's package of etcd with its default
 //! settings, the manifest comes first, even if only the etcd of the package runs.
 
+use std::collections::HashMap;
 use std::path::Path;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::launcher::launched_setup;
 use super::settings_source::SettingsSource;
@@ -19,6 +21,9 @@ use crate::host::settings::static_pods::{find_manifest, read_manifest};
 use crate::host::settings::unit::{is_unit_enabled, unit_name};
 use crate::model::Order;
 use crate::model::installation::InstallationKind;
+
+/// The key is the unit that stands for etcd.
+type SetupsByUnit = HashMap<Option<String>, Vec<EtcdSetup>>;
 
 /// The evidence that an installation is in use, from strongest to weakest.
 /// Old data is no evidence: the real installation may have lost its data.
@@ -63,13 +68,37 @@ impl Usage {
     }
 }
 
+/// Makes [`stored_setups`] read the files of this host only once. Each reading tries about 100 paths.
+/// Only a command that changes nothing and ends within seconds may call this.
+pub fn keep_stored_setups() {
+    kept_setups().get_or_insert_default();
+}
+
+fn kept_setups() -> MutexGuard<'static, Option<SetupsByUnit>> {
+    static KEPT: Mutex<Option<SetupsByUnit>> = Mutex::new(None);
+    KEPT.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 /// Returns the settings that root has stored, those in use first. It needs no running etcd.
 pub fn stored_setups(host: &HostFiles) -> impl Iterator<Item = EtcdSetup> {
+    if let Some(kept) = &*kept_setups()
+        && let Some(setups) = kept.get(&host.chosen_unit)
+    {
+        return setups.clone().into_iter();
+    }
+    let setups = read_setups(host);
+    if let Some(kept) = &mut *kept_setups() {
+        kept.insert(host.chosen_unit.clone(), setups.clone());
+    }
+    setups.into_iter()
+}
+
+fn read_setups(host: &HostFiles) -> Vec<EtcdSetup> {
     let mut kinds = InstallationKind::ON_HOSTS.map(|kind| setups_of(host, kind));
     if kinds.iter().filter(|setups| !setups.is_empty()).count() > 1 {
         kinds.order_by_cached_key(|setups| setups.iter().map(|setup| Usage::read(host, setup)).min());
     }
-    kinds.into_iter().flatten()
+    kinds.into_iter().flatten().collect()
 }
 
 /// Returns those of [`stored_setups`] that have a static pod. It searches no units.

@@ -46,7 +46,7 @@ pub(super) fn launched_setup(host: &HostFiles, kind: InstallationKind) -> Option
     let urls = listen.filter(|url| Endpoint::parse(url).is_ok_and(|url| !url.is_loopback())).join(",");
     settings.set_default("initial-advertise-peer-urls", &urls);
     let mut setup =
-        EtcdSetup { is_name_guessed, launcher: Some(Box::new(own)), ..EtcdSetup::new(kind, settings) };
+        EtcdSetup { is_name_guessed, launcher: Some(own.into()), ..EtcdSetup::new(kind, settings) };
     // Without that setting, etcd has run since the reset, and the file is left over.
     if setup.has_force_new_cluster()
         && let Some(name) = launcher.reset_flag

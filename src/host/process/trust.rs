@@ -92,7 +92,8 @@ impl ConfiguredTrust {
     fn add_data_directory(&mut self, directory: &Path, mounts: &[MountInfo]) {
         let member = directory.join("member");
         // Any user can create a missing directory in `/tmp`.
-        let mut checked = member.ancestors().filter(|path| PathRule::Named.check_existing(path).is_ok());
+        let existing = member.ancestors().filter(|path| path.exists());
+        let mut checked = existing.filter(|path| PathRule::Named.check_existing(path).is_ok());
         if mounts::is_responding(&member) {
             self.users.extend(checked.find_map(|path| Some(path.metadata().ok()?.uid())));
         }

@@ -12,7 +12,7 @@ use crate::host::files::HostFiles;
 use crate::model::host::liveness::LivenessProbe;
 
 /// A parsed manifest. Its methods read the container named `etcd`, or else the first one.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct PodManifest {
     pub path: PathBuf,
     pod: Value,

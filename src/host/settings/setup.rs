@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use jiff::Timestamp;
 
@@ -17,14 +18,14 @@ use crate::model::membership::MemberRecord;
 use crate::model::{Endpoint, MemberId, UntrustedText};
 
 /// The settings of one etcd on this host.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct EtcdSetup {
     pub settings: EtcdSettings,
     pub(crate) kind: InstallationKind,
     /// See [`Installation::unit`].
     pub(crate) unit: Option<String>,
     pub(crate) pod: Option<PodManifest>,
-    pub(crate) launcher: Option<Box<LauncherSettings>>,
+    pub(crate) launcher: Option<Arc<LauncherSettings>>,
     /// Whether the host name stands for a `--name` that no file has.
     pub(crate) is_name_guessed: bool,
     /// Set if `--cluster-reset` of k3s or RKE2 has written these settings. The next start replaces them.

@@ -298,6 +298,9 @@ impl<'a, C: ClusterApi> Engine<'a, C> {
                     if good_polls >= min_polls {
                         return Ok(view);
                     }
+                    // By default, this is one heartbeat of etcd.
+                    self.cluster.sleep(self.timeouts.interval / 2).await;
+                    continue;
                 }
                 Condition::Failed(refusal) => return Err(WaitError::NotMet(refusal.line())),
                 Condition::NotYet(refusal) => {

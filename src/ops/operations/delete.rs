@@ -19,6 +19,8 @@ use crate::ops::key_range::KeyTarget;
 const MAX_BATCH_KEYS: u64 = 1_000;
 /// etcd tells the size of a value only with the value. Keys that the plan has not read can have 1.5 MiB each.
 const MAX_UNREAD_BATCH_KEYS: u64 = 100;
+/// No batch is larger than its db. So a db of this size costs no more than such a batch, whatever its keys are.
+const MAX_UNREAD_BYTES: Bytes = Bytes(MAX_UNREAD_BATCH_KEYS * (3 << 19));
 /// Each member reads the values of a batch to compare their revisions.
 const MAX_BATCH_BYTES: u64 = 4 << 20;
 
@@ -69,6 +71,9 @@ pub struct DeleteSize {
     /// The sample has an object of Kubernetes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_kubernetes_objects: bool,
+    /// The part of the db that is in use.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub in_use: Option<Bytes>,
 }
 
 impl DeleteSize {
@@ -78,7 +83,8 @@ impl DeleteSize {
     }
 
     fn batch_keys(&self) -> u64 {
-        let max_keys = if self.is_exact() { MAX_BATCH_KEYS } else { MAX_UNREAD_BATCH_KEYS };
+        let is_bounded = self.is_exact() || self.in_use.is_some_and(|size| size <= MAX_UNREAD_BYTES);
+        let max_keys = if is_bounded { MAX_BATCH_KEYS } else { MAX_UNREAD_BATCH_KEYS };
         (MAX_BATCH_BYTES / self.largest.0.max(1)).clamp(1, max_keys)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 
 use super::{DeleteSize, reclaim_commands};
 use crate::advice::change::Change;
@@ -25,9 +25,10 @@ use crate::poll::PollHandle;
 
 /// With etcd's default limit of 1.5 MiB for a value, a page of the sample has 24 MiB at most.
 const SAMPLE_PAGE_KEYS: u64 = 16;
-/// After this many keys, the sample ends at its timeout.
+/// After this many keys, the sample ends if it could not read all keys within its timeout.
 const MIN_SAMPLE_KEYS: u64 = 1_024;
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(3);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The sample ends when etcd has visited this many keys of its index for it.
 const MAX_SAMPLE_VISITS: u64 = 2_000_000;
 
@@ -66,6 +67,8 @@ async fn measure_on(connection: &Connection, target: &KeyTarget) -> Result<Delet
         sample_bytes: Bytes(0),
         largest: Bytes(0),
         has_kubernetes_objects: false,
+        // In some releases, only root may call `Status`.
+        in_use: connection.status(STATUS_TIMEOUT).await.ok().and_then(|status| status.db_size_in_use),
     };
     if target.lacks_slash() {
         let below = KeyTarget { key: [&target.key[..], b"/"].concat(), is_prefix: true };
@@ -73,7 +76,7 @@ async fn measure_on(connection: &Connection, target: &KeyTarget) -> Result<Delet
     }
     let mut cursor = PageCursor::new(target);
     let mut visits = 0;
-    let deadline = Instant::now() + SAMPLE_TIMEOUT;
+    let started_at = Instant::now();
     while let Some((start, end)) = cursor.range() {
         let page = connection.list_to_delete(start, &end, SAMPLE_PAGE_KEYS, Some(revision)).await?;
         size.sample_keys += page.keys.len() as u64;
@@ -83,7 +86,9 @@ async fn measure_on(connection: &Connection, target: &KeyTarget) -> Result<Delet
         }
         size.has_kubernetes_objects |= page.has_kubernetes_objects;
         visits = page.count.saturating_add(visits);
-        if size.sample_keys >= MIN_SAMPLE_KEYS && Instant::now() >= deadline || visits >= MAX_SAMPLE_VISITS {
+        let is_too_slow = started_at.elapsed().as_millis() * u128::from(keys)
+            > SAMPLE_TIMEOUT.as_millis() * u128::from(size.sample_keys);
+        if size.sample_keys >= MIN_SAMPLE_KEYS && is_too_slow || visits >= MAX_SAMPLE_VISITS {
             break;
         }
         cursor.advance(&page.names(), page.count);
@@ -105,18 +110,20 @@ pub(in crate::ops) async fn send(
     target: &KeyTarget,
     size: &DeleteSize,
 ) -> Result<StepStats, EtcdError> {
-    Deletion { call, size }.run(target).await.map(StepStats::with_note)
+    Deletion { call, size, resume_at: Instant::now() }.run(target).await.map(StepStats::with_note)
 }
 
 struct Deletion<'a> {
     /// Its progress also has the number of keys that earlier attempts have deleted.
     call: &'a CallContext<'a>,
     size: &'a DeleteSize,
+    /// The end of the pause after the last batch. The next page is listed during it.
+    resume_at: Instant,
 }
 
 impl Deletion<'_> {
     /// Returns the note of the step.
-    async fn run(&self, target: &KeyTarget) -> Result<Sentence, EtcdError> {
+    async fn run(&mut self, target: &KeyTarget) -> Result<Sentence, EtcdError> {
         let mut kept = KeptKeys::default();
         let reason = match self.delete_pages(target, &mut kept).await {
             Ok(revision) if kept.changed == 0 => {
@@ -160,7 +167,7 @@ impl Deletion<'_> {
     }
 
     /// Returns a revision at which all batches are deleted.
-    async fn delete_pages(&self, target: &KeyTarget, kept: &mut KeptKeys) -> Result<Revision, EtcdError> {
+    async fn delete_pages(&mut self, target: &KeyTarget, kept: &mut KeptKeys) -> Result<Revision, EtcdError> {
         let planned_at = self.size.revision;
         let mut cursor = PageCursor::new(target);
         while let Some((start, end)) = cursor.range() {
@@ -185,12 +192,16 @@ impl Deletion<'_> {
     }
 
     /// Returns the number of keys that a client has changed since they were listed.
-    async fn delete_page(&self, target: &KeyTarget, keys: &[ListedKey]) -> Result<u64, EtcdError> {
+    async fn delete_page(&mut self, target: &KeyTarget, keys: &[ListedKey]) -> Result<u64, EtcdError> {
         let planned_at = self.size.revision;
         let mut batches: Vec<_> = keys.rsplit(|key| key.modified_at > planned_at).collect();
         let mut changed = 0;
         while let Some(batch) = batches.pop() {
             let Some((first, last)) = batch.first().zip(batch.last()) else { continue };
+            // Even a timer that has expired waits for the next millisecond.
+            if Instant::now() < self.resume_at {
+                sleep_until(self.resume_at).await;
+            }
             self.check_stop()?;
             let started_at = Instant::now();
             let (start, end) = target.range_of(&first.name, &last.name);
@@ -204,7 +215,7 @@ impl Deletion<'_> {
                 None => batches.extend(batch.chunks(batch.len().div_ceil(2)).rev()),
             }
             // Other clients, followers and watchers get half of the time.
-            sleep(started_at.elapsed().min(MAX_BATCH_PAUSE)).await;
+            self.resume_at = Instant::now() + started_at.elapsed().min(MAX_BATCH_PAUSE);
         }
         Ok(changed)
     }
