@@ -12,7 +12,7 @@ export CARGO_PROFILE_DEV_DEBUG ?= false
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 BUILD_TOOLS := $(CARGO) build --release --locked --bin etcdtop --example tools
 TOOLS := $(TARGET)/release/examples/tools
-# The benchmarks measure the program of `make dist`, unless BENCH_PROGRAM=FILE names another one.
+# The benchmarks measure the program of `make dist`, unless BENCH_PROGRAM=FILE names another one. That needs micromamba and Go.
 DIST_PROGRAM := target/static/$(shell uname -m)-unknown-linux-gnu/dist/etcdtop
 MEASURED := $(or $(BENCH_PROGRAM),$(DIST_PROGRAM))
 INSTALLED := $(TARGET)/release/etcdtop
@@ -106,7 +106,7 @@ lint-release: ## check licences, bans, workflows and shell scripts, and compile 
 
 check: lint test ## make lint, then make test
 
-bench: rust ## measure the whole program, compared with etcdctl, htop, btop, jq and ss; for saves to a second disk: BENCH_OTHER_DISK=DIRECTORY; the last part takes MINUTES=120; needs micromamba and Go
+bench: rust ## measure the whole program, compared with etcdctl, htop, btop, jq and ss; for saves to a second disk: BENCH_OTHER_DISK=DIRECTORY; the last part takes MINUTES=120
 	@tools/scripts/fetch-tools demo
 	@$(BUILD_BENCH)
 	@for program in $(INSTALLED) $(MEASURED); do echo "$$program:"; \

@@ -182,15 +182,15 @@ impl Collector {
             let preparation =
                 early.unwrap_or_else(|| spawn(poll.clone().prepare_inspection(Arc::clone(&evidence))));
             host = Some(spawn(async move {
-                drop(preparation.await);
-                poll.finish_inspection(evidence).await
+                preparation.await.ok()?;
+                Some(poll.finish_inspection(evidence).await)
             }));
         }
         let started_at = Instant::now();
         self.read_operations().await;
         if let Some(host) = host {
             self.host_failure = Some("reading them takes long: run `etcdtop diagnose`, which waits for them");
-            if let Ok(Ok(view)) = timeout(limit.saturating_sub(started_at.elapsed()), host).await {
+            if let Ok(Ok(Some(view))) = timeout(limit.saturating_sub(started_at.elapsed()), host).await {
                 self.evidence = view;
                 let is_stalled = self.poll.handle().has_stalled_inspection();
                 self.host_failure = is_stalled.then_some("reading them hangs: check the disk");

@@ -1,4 +1,4 @@
-//! Measures the everyday commands beside etcdctl on three small members, and the deletion of a million keys.
+//! Measures the everyday commands beside etcdctl on three small members, and the deletion of many keys.
 
 use color_eyre::Result;
 use color_eyre::eyre::OptionExt;
@@ -6,11 +6,12 @@ use etcd_client::Client;
 use etcdtop::model::ClusterId;
 
 use super::browser::put_all;
-use super::keys::{best_of, start};
+use super::keys::{Measurement, best_of, start};
 use crate::run::program;
 
 const RUNS: usize = 5;
-const DELETED_KEYS: usize = 1_000_000;
+/// The number of keys, and the size of their values. Only the first db is small enough for long batches.
+const DELETIONS: [(usize, usize); 2] = [(1_000_000, 20), (300_000, 1_024)];
 
 /// The arguments of etcdctl, and those of etcdtop.
 const READS: [(&str, &str); 4] = [
@@ -67,22 +68,28 @@ pub async fn main() -> Result<()> {
         &format!("compact --physical {revision}"),
         &format!("compact --keep 0 {confirmed}"),
     )?;
+    drop(cluster);
 
-    let (cluster, endpoint, mut client) = start(1).await?;
-    let name = ClusterId(client.status().await?.header().ok_or_eyre("no header")?.cluster_id()).short_name();
-    let etcdctl = cluster.binaries().etcdctl.display();
-    let commands = [
-        format!(
-            "{} --endpoints {endpoint} delete --prefix /jobs/ --no-snapshot --yes --confirm {name}",
-            program()?
-        ),
-        format!("{etcdctl} --endpoints {endpoint} --command-timeout 5m del --prefix /jobs/"),
-    ];
-    let mut results = Vec::new();
-    for command in commands {
-        put_all(&mut client, 0..DELETED_KEYS, 20, |i| format!("/jobs/team-{}/{i}", i % 200)).await?;
-        results.push(best_of(1, &format!("exec {command} 2>&1"), &client)?);
+    for (keys, size) in DELETIONS {
+        let peer = measure_deletion(Deleter::Etcdctl, keys, size).await?;
+        let own = measure_deletion(Deleter::Etcdtop, keys, size).await?;
+        println!("| delete {keys} keys of {size} bytes, one member | {peer} | {own} |");
     }
-    println!("| delete {DELETED_KEYS} keys, one member | {} | {} |", results[1], results[0]);
     Ok(())
+}
+
+enum Deleter {
+    Etcdctl,
+    Etcdtop,
+}
+
+async fn measure_deletion(deleter: Deleter, keys: usize, size: usize) -> Result<Measurement> {
+    let (cluster, endpoint, mut client) = start(1).await?;
+    put_all(&mut client, 0..keys, size, |i| format!("/jobs/team-{}/{i}", i % 200)).await?;
+    let name = ClusterId(client.status().await?.header().ok_or_eyre("no header")?.cluster_id()).short_name();
+    let command = match deleter {
+        Deleter::Etcdctl => format!("{} del --command-timeout 5m", cluster.binaries().etcdctl.display()),
+        Deleter::Etcdtop => format!("{} delete --no-snapshot --yes --confirm {name}", program()?),
+    };
+    best_of(1, &format!("exec {command} --endpoints {endpoint} --prefix /jobs/ 2>&1"), &client)
 }

@@ -133,7 +133,9 @@ pub fn best_of(runs: usize, command: &str, client: &Client) -> Result<Measuremen
             best.peak_kib = best.peak_kib.max(peak.unwrap_or(0));
             std::thread::sleep(Duration::from_millis(1));
         }
-        best.output = String::from_utf8(child.wait_with_output()?.stdout)?;
+        let output = child.wait_with_output()?;
+        best.output = String::from_utf8(output.stdout)?;
+        ensure!(output.status.success(), "{command}: {}", best.output);
         best.time = best.time.min(started_at.elapsed());
     }
     best.longest_put = longest.lock().map_or_default(|longest| *longest);

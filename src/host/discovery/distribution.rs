@@ -81,6 +81,9 @@ fn kept_setups() -> MutexGuard<'static, Option<SetupsByUnit>> {
 
 /// Returns the settings that root has stored, those in use first. It needs no running etcd.
 pub fn stored_setups(host: &HostFiles) -> impl Iterator<Item = EtcdSetup> {
+    if host.path("/") != Path::new("/") {
+        return read_setups(host).into_iter();
+    }
     if let Some(kept) = &*kept_setups()
         && let Some(setups) = kept.get(&host.chosen_unit)
     {
@@ -103,7 +106,12 @@ fn read_setups(host: &HostFiles) -> Vec<EtcdSetup> {
 
 /// Returns those of [`stored_setups`] that have a static pod. It searches no units.
 pub fn pod_setups(host: &HostFiles) -> impl Iterator<Item = EtcdSetup> {
-    InstallationKind::ON_HOSTS.into_iter().filter_map(|kind| static_pod_setup(host, kind))
+    let setups = InstallationKind::ON_HOSTS.into_iter().filter_map(|kind| static_pod_setup(host, kind));
+    let mut setups: Vec<_> = setups.collect();
+    if setups.len() > 1 {
+        setups.order_by_cached_key(|setup| Usage::read(host, setup));
+    }
+    setups.into_iter()
 }
 
 /// A package that was only installed does not count.

@@ -19,7 +19,7 @@ use crate::ops::key_range::KeyTarget;
 const MAX_BATCH_KEYS: u64 = 1_000;
 /// etcd tells the size of a value only with the value. Keys that the plan has not read can have 1.5 MiB each.
 const MAX_UNREAD_BATCH_KEYS: u64 = 100;
-/// No batch is larger than its db. So a db of this size costs no more than such a batch, whatever its keys are.
+/// The largest size that such a batch can have. No batch in a db of this size can exceed it, whatever its length.
 const MAX_UNREAD_BYTES: Bytes = Bytes(MAX_UNREAD_BATCH_KEYS * (3 << 19));
 /// Each member reads the values of a batch to compare their revisions.
 const MAX_BATCH_BYTES: u64 = 4 << 20;
@@ -153,6 +153,23 @@ pub(in crate::ops) fn reclaim_commands(evidence: &ClusterEvidence, deleted_at: O
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn batch_is_long_only_if_its_size_has_a_bound() {
+        let base = crate::testing::delete_request(b"/a/").size.unwrap();
+        for (sample_keys, largest, in_use_mib, expected) in [
+            (base.keys, 100, None, 1_000),
+            (base.keys, 1 << 20, None, 4),
+            (64, 100, None, 100),
+            (64, 100, Some(150), 1_000),
+            (64, 100, Some(151), 100),
+            (64, 1 << 20, Some(150), 4),
+        ] {
+            let in_use = in_use_mib.map(|mib| Bytes(mib << 20));
+            let size = DeleteSize { sample_keys, largest: Bytes(largest), in_use, ..base };
+            assert_eq!(size.batch_keys(), expected, "{size:?}");
+        }
+    }
 
     #[test]
     fn binary_key_is_escaped_for_terminal_and_shell() {

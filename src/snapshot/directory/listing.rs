@@ -234,8 +234,7 @@ fn is_snapshot(directory: &Directory, path: &Path) -> bool {
     !has_extension(path, "part") && directory.open_file(path).is_ok_and(|file| has_snapshot_header(&file))
 }
 
-/// Half of all files are metadata files.
-fn is_own_json(path: &Path) -> bool {
+fn is_metadata_file(path: &Path) -> bool {
     has_extension(path, "json")
         && path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
 }
@@ -245,7 +244,7 @@ fn is_own_json(path: &Path) -> bool {
 pub fn regular_files(directory: &Directory) -> io::Result<Vec<(PathBuf, fs::Metadata)>> {
     let mut files = Vec::new();
     let mut links = Vec::new();
-    for path in directory.entries()?.into_iter().filter(|path| !is_own_json(path)) {
+    for path in directory.entries()?.into_iter().filter(|path| !is_metadata_file(path)) {
         let Some(stat) = directory.metadata(&path).ok().filter(fs::Metadata::is_file) else { continue };
         if directory.has_regular_file(&path) {
             files.push((path, stat));

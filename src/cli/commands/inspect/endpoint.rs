@@ -11,9 +11,7 @@ use futures_util::future::join_all;
 use itertools::Itertools;
 use serde_json::{Value, json};
 
-use crate::cli::connect::{
-    etcdctl_format, print_endpoint_hint, settings_and_access, wait_for_members, write_out,
-};
+use crate::cli::connect::{etcdctl_format, poll_cluster, settings_and_access, write_out};
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
 use crate::cli::output::{or_dash, prefixed, print_result};
@@ -110,8 +108,7 @@ async fn poll_members(
     settings: &Settings,
     options: PollOptions,
 ) -> Result<Vec<(Endpoint, Option<MemberStatus>)>> {
-    let (_, view) = wait_for_members(PollOptions { metrics_interval: None, ..options }).await?;
-    print_endpoint_hint(settings, &view);
+    let (_, view) = poll_cluster(settings, PollOptions { metrics_interval: None, ..options }).await?;
     let mut members = Vec::new();
     for m in view.members.iter().filter(|m| m.state != MemberState::Unstarted) {
         let Some(endpoint) = m.endpoint.clone() else {

@@ -39,11 +39,16 @@ pub(crate) fn member_units(host: &HostFiles) -> impl Iterator<Item = ServiceUnit
 }
 
 fn recall_or_search(host: &HostFiles) -> Vec<String> {
-    // A second thread waits for the search of the first.
-    let mut last = LAST_SEARCH.lock().unwrap_or_else(PoisonError::into_inner);
-    last.take_if(|(at, _)| at.elapsed() >= SEARCH_INTERVAL);
-    let (_, names) = last.get_or_insert_with(|| (Instant::now(), search(host)));
-    names.clone()
+    // The lock is free during a search, because that can hang on a mount.
+    let last = LAST_SEARCH.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    if let Some((at, names)) = last
+        && at.elapsed() < SEARCH_INTERVAL
+    {
+        return names;
+    }
+    let names = search(host);
+    *LAST_SEARCH.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), names.clone()));
+    names
 }
 
 /// A configured `etcd.service` wins also while it is stopped. Otherwise a second etcd would hide that it is down.

@@ -253,7 +253,7 @@ fn replacement_of_the_leader_survives_lost_responses_and_waits_for_hours() {
     let never_started = LearnerState::NeverStarted.describe().to_string();
     assert_eq!(sim.waits.iter().filter(|line| line.contains(&never_started)).count(), 1);
     assert!(
-        sim.waits.iter().any(|line| ["4,000", "1,000/s", "4 s"].iter().all(|value| line.contains(value))),
+        sim.waits.iter().any(|line| ["2,000", "1,000/s", "2 s"].iter().all(|value| line.contains(value))),
         "{:?}",
         sim.waits
     );

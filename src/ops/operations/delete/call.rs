@@ -10,7 +10,7 @@ use crate::etcd::mutate::ListedKey;
 use crate::etcd::{Connection, Dialer, EtcdError};
 use crate::model::keys::successor;
 use crate::model::units::{quantity, thousands};
-use crate::model::{Bytes, Part, Revision, Sentence, sentence};
+use crate::model::{Bytes, MemberView, Part, Revision, Sentence, sentence};
 use crate::ops::call::CallContext;
 use crate::ops::event::Progress;
 use crate::ops::key_range::KeyTarget;
@@ -25,10 +25,9 @@ use crate::poll::PollHandle;
 
 /// With etcd's default limit of 1.5 MiB for a value, a page of the sample has 24 MiB at most.
 const SAMPLE_PAGE_KEYS: u64 = 16;
-/// After this many keys, the sample ends if it could not read all keys within its timeout.
+/// After this many keys, the sample ends at its timeout.
 const MIN_SAMPLE_KEYS: u64 = 1_024;
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(3);
-const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The sample ends when etcd has visited this many keys of its index for it.
 const MAX_SAMPLE_VISITS: u64 = 2_000_000;
 
@@ -45,7 +44,7 @@ pub async fn measure(
     target.check().map_err(PlanError::impossible)?;
     let view = poll.view();
     let (member, connection) = connect_for_plan(dialer, &view).await?;
-    let measuring = measure_on(&connection, target);
+    let measuring = measure_on(&connection, target, view.member(member).and_then(MemberView::in_use));
     Box::pin(measuring).await.map_err(|error| match error {
         EtcdError::PermissionDenied => {
             let again =
@@ -57,7 +56,11 @@ pub async fn measure(
     })
 }
 
-async fn measure_on(connection: &Connection, target: &KeyTarget) -> Result<DeleteSize, EtcdError> {
+async fn measure_on(
+    connection: &Connection,
+    target: &KeyTarget,
+    in_use: Option<Bytes>,
+) -> Result<DeleteSize, EtcdError> {
     let (keys, revision) = connection.count_range(&target.key, &target.end(), None).await?;
     let mut size = DeleteSize {
         revision,
@@ -67,8 +70,7 @@ async fn measure_on(connection: &Connection, target: &KeyTarget) -> Result<Delet
         sample_bytes: Bytes(0),
         largest: Bytes(0),
         has_kubernetes_objects: false,
-        // In some releases, only root may call `Status`.
-        in_use: connection.status(STATUS_TIMEOUT).await.ok().and_then(|status| status.db_size_in_use),
+        in_use,
     };
     if target.lacks_slash() {
         let below = KeyTarget { key: [&target.key[..], b"/"].concat(), is_prefix: true };
@@ -76,7 +78,7 @@ async fn measure_on(connection: &Connection, target: &KeyTarget) -> Result<Delet
     }
     let mut cursor = PageCursor::new(target);
     let mut visits = 0;
-    let started_at = Instant::now();
+    let deadline = Instant::now() + SAMPLE_TIMEOUT;
     while let Some((start, end)) = cursor.range() {
         let page = connection.list_to_delete(start, &end, SAMPLE_PAGE_KEYS, Some(revision)).await?;
         size.sample_keys += page.keys.len() as u64;
@@ -86,9 +88,7 @@ async fn measure_on(connection: &Connection, target: &KeyTarget) -> Result<Delet
         }
         size.has_kubernetes_objects |= page.has_kubernetes_objects;
         visits = page.count.saturating_add(visits);
-        let is_too_slow = started_at.elapsed().as_millis() * u128::from(keys)
-            > SAMPLE_TIMEOUT.as_millis() * u128::from(size.sample_keys);
-        if size.sample_keys >= MIN_SAMPLE_KEYS && is_too_slow || visits >= MAX_SAMPLE_VISITS {
+        if size.sample_keys >= MIN_SAMPLE_KEYS && Instant::now() >= deadline || visits >= MAX_SAMPLE_VISITS {
             break;
         }
         cursor.advance(&page.names(), page.count);
@@ -214,7 +214,7 @@ impl Deletion<'_> {
                 // A client has just written a key in this range. Halving the batch finds it.
                 None => batches.extend(batch.chunks(batch.len().div_ceil(2)).rev()),
             }
-            // Other clients, followers and watchers get half of the time.
+            // The writes of other clients get half of the time.
             self.resume_at = Instant::now() + started_at.elapsed().min(MAX_BATCH_PAUSE);
         }
         Ok(changed)

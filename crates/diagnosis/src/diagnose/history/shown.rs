@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use itertools::Itertools;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::model::MemberId;
@@ -74,19 +73,7 @@ impl ShownValues {
             let expired = changes.partition_point(|(at, _)| time_between(*at, now) > MAX_AGE);
             // The last of them still holds at the start of the chart.
             changes.drain(..expired.saturating_sub(1));
-            let mut next_seconds =
-                changes.iter().skip(2).map(|(at, _)| at.as_second()).collect_vec().into_iter();
-            changes.dedup_by(|(at, later), (start, earlier)| {
-                // A value that has lasted must not get the peak before it.
-                let is_replaced = next_seconds.next().is_some_and(|next| next <= at.as_second() + 1);
-                let (Some(later), Some(earlier)) = (later, earlier) else { return false };
-                if !is_replaced || at.as_second() != start.as_second() || time_between(*at, now) <= EXACT_AGE
-                {
-                    return false;
-                }
-                *earlier = earlier.max(*later);
-                true
-            });
+            join_seconds(changes, now);
             changes.len() > 1 || changes.iter().any(|(_, value)| value.is_some())
         });
     }
@@ -110,8 +97,31 @@ impl ShownValues {
     }
 }
 
+fn join_seconds(changes: &mut Vec<Change>, now: Timestamp) {
+    let mut kept_count = 0_usize;
+    for index in 0..changes.len() {
+        let (at, value) = changes[index];
+        // A value that has lasted must not get the peak before it.
+        let is_brief = changes.get(index + 1).is_some_and(|(next, _)| next.as_second() <= at.as_second() + 1);
+        if let Some((start, Some(highest))) = changes[..kept_count].last_mut()
+            && let Some(value) = value
+            && is_brief
+            && start.as_second() == at.as_second()
+            && time_between(at, now) > EXACT_AGE
+        {
+            *highest = highest.max(value);
+            continue;
+        }
+        changes[kept_count] = (at, value);
+        kept_count += 1;
+    }
+    changes.truncate(kept_count);
+}
+
 #[cfg(test)]
 mod tests {
+    use itertools::Itertools;
+
     use super::*;
     use crate::testing::test_time;
 
@@ -145,6 +155,16 @@ mod tests {
         assert!(shown.series[&KEY].capacity() < 1_400, "{}", shown.series[&KEY].capacity());
         let peaks = shown.changes(KEY).filter(|(_, value)| *value == Some(9.0));
         assert_eq!(peaks.map(|(at, _)| time_between(test_time(), at).as_secs()).collect_vec(), [3_000]);
+    }
+
+    #[test]
+    fn lasting_and_recent_values_are_not_joined() {
+        let second = Timestamp::from_second(test_time().as_second()).unwrap();
+        let change = |(millis, value)| (second + Duration::from_millis(millis), Some(value));
+        let all = [(0, 9.0), (250, 1.0), (70_000, 9.0), (70_250, 2.0), (70_500, 3.0)].map(change);
+        let mut changes = all.to_vec();
+        join_seconds(&mut changes, second + Duration::from_secs(80));
+        assert_eq!(changes, all);
     }
 
     #[test]
