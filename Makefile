@@ -122,7 +122,7 @@ bench: rust ## measure the whole program, compared with etcdctl, htop, btop, jq 
 	@$(BENCH) reaction
 	@$(BENCH) memory $(or $(MINUTES),120) $(INSTALLED) $(MEASURED)
 
-bench-reaction: rust ## measure only how fast the dashboard follows the faults of the lab; for a part: CASES="slow-disk leader"; needs strace
+bench-reaction: rust ## measure only how fast the dashboard follows the faults of the lab; for a part: CASES="slow-disk leader"; for each change: BENCH_VERBOSE=1; needs strace
 	@tools/scripts/fetch-tools demo
 	@$(BUILD_BENCH)
 	@$(BENCH) reaction $(CASES)

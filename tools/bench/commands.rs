@@ -83,13 +83,22 @@ enum Deleter {
     Etcdtop,
 }
 
-async fn measure_deletion(deleter: Deleter, keys: usize, size: usize) -> Result<Measurement> {
+async fn measure_deletion(deleter: Deleter, keys: usize, size: usize) -> Result<String> {
     let (cluster, endpoint, mut client) = start(1).await?;
     put_all(&mut client, 0..keys, size, |i| format!("/jobs/team-{}/{i}", i % 200)).await?;
     let name = ClusterId(client.status().await?.header().ok_or_eyre("no header")?.cluster_id()).short_name();
+    let etcdctl =
+        format!("{} --endpoints {endpoint} --command-timeout 5m", cluster.binaries().etcdctl.display());
     let command = match deleter {
-        Deleter::Etcdctl => format!("{} del --command-timeout 5m", cluster.binaries().etcdctl.display()),
-        Deleter::Etcdtop => format!("{} delete --no-snapshot --yes --confirm {name}", program()?),
+        // etcd can report a timeout, and goes on. A read waits for the end.
+        Deleter::Etcdctl => {
+            format!("{etcdctl} del --prefix /jobs/ 2>&1 || until {etcdctl} get x; do :; done")
+        }
+        Deleter::Etcdtop => format!(
+            "{} --endpoints {endpoint} delete --prefix /jobs/ --no-snapshot --yes --confirm {name} 2>&1",
+            program()?
+        ),
     };
-    best_of(1, &format!("exec {command} --endpoints {endpoint} --prefix /jobs/ 2>&1"), &client)
+    let Measurement { time, longest_put, .. } = best_of(1, &command, &client)?;
+    Ok(format!("{:.1} s, longest put {} ms", time.as_secs_f64(), longest_put.as_millis()))
 }

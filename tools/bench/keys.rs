@@ -85,7 +85,7 @@ async fn measure_counts() -> Result<()> {
 pub struct Measurement {
     pub time: Duration,
     peak_kib: u64,
-    longest_put: Duration,
+    pub longest_put: Duration,
     output: String,
 }
 

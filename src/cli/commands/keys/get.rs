@@ -9,7 +9,7 @@ use color_eyre::eyre::bail;
 
 use crate::advice::grant::GrantedKeys;
 use crate::cli::connect::{
-    PolledCluster, first_verdict, is_reachable, output_format, settings_and_access, verdict_line,
+    first_verdict, is_reachable, output_format, poll_cluster, settings_and_access, verdict_line,
 };
 use crate::cli::exit::Exit;
 use crate::cli::global_args::GlobalArgs;
@@ -24,6 +24,7 @@ use crate::kubernetes::KeyDetails;
 use crate::model::keys::history::{KeyChange, KeyHistory};
 use crate::model::{AlarmKind, ClusterView, MemberView, Ordered, Revision, UntrustedText};
 use crate::ops::journal;
+use crate::poll::PollOptions;
 
 #[derive(Args, Debug)]
 pub struct GetArgs {
@@ -46,7 +47,10 @@ pub fn run(global: &GlobalArgs, args: &GetArgs) -> Result<Exit> {
     let (settings, access) = settings_and_access(global)?;
     let format = output_format(&settings);
     run_async(async {
-        let PolledCluster { evidence, dialer, .. } = PolledCluster::connect(&settings, access).await?;
+        let options =
+            PollOptions { metrics_interval: None, ..PollOptions::discover(&settings, access).await? };
+        let dialer = options.dialer.clone();
+        let (_, evidence) = poll_cluster(&settings, options).await?;
         if !is_reachable(&evidence) {
             failure!("{}", verdict_line(&first_verdict(&evidence)));
             return Ok(Exit::Unreachable);
