@@ -8,7 +8,7 @@ use color_eyre::Result;
 use color_eyre::eyre::WrapErr;
 use jiff::Timestamp;
 
-use super::snapshot::{best, run};
+use super::snapshot::{best, run, run_with_exit_code};
 
 const SIZE: usize = 1_000_000_000;
 const START_MILLISECOND: i64 = 1_773_051_308_000;
@@ -70,8 +70,9 @@ pub fn main() -> Result<()> {
     let log = directory.path().join("etcd.log").display().to_string();
     let jq =
         || run(Path::new("jq"), &["-c", r#"select(.level == "warn")"#, &log], &[]).wrap_err("jq has failed");
-    let row = |what: &str, (jq_time, jq_memory): (f64, u64)| -> Result<()> {
-        let diagnose = || run(Path::new(&program), &["diagnose", "--log", &log], &[]);
+    let row = |what: &str, (jq_time, jq_memory): (f64, u64), exit_code: i32| -> Result<()> {
+        let diagnose =
+            || run_with_exit_code(Path::new(&program), &["diagnose", "--log", &log], &[], exit_code);
         let (time, memory) = best(&[diagnose()?, diagnose()?, diagnose()?]);
         let ratio = time / jq_time;
         println!(
@@ -81,9 +82,10 @@ pub fn main() -> Result<()> {
     };
     write_log(&log, busy_member)?;
     let usual = best(&[jq()?]);
-    row("diagnose --log and jq, 1 GB", usual)?;
+    row("diagnose --log and jq, 1 GB", usual, 0)?;
     write_log(&log, distinct_message)?;
-    row("the same, each message different", best(&[jq()?]))?;
+    row("the same, each message different", best(&[jq()?]), 0)?;
     write_log(&log, endless_line)?;
-    row("the same, one endless line (jq: the first log)", usual)
+    // The rest of that line is not read, so the verdict is UNKNOWN.
+    row("the same, one endless line (jq: the first log)", usual, 3)
 }

@@ -68,6 +68,15 @@ pub(super) struct TimedRun {
 }
 
 pub(super) fn run(program: &Path, args: &[&str], env: &[(&str, &str)]) -> Result<TimedRun> {
+    run_with_exit_code(program, args, env, 0)
+}
+
+pub(super) fn run_with_exit_code(
+    program: &Path,
+    args: &[&str],
+    env: &[(&str, &str)],
+    exit_code: i32,
+) -> Result<TimedRun> {
     let started = Instant::now();
     let mut child = Command::new(program)
         .args(args)
@@ -88,7 +97,7 @@ pub(super) fn run(program: &Path, args: &[&str], env: &[(&str, &str)]) -> Result
         }
         std::thread::sleep(Duration::from_millis(2));
     };
-    if !status.success() {
+    if status.code() != Some(exit_code) {
         let output = child.wait_with_output()?;
         bail!("{}: {}", program.display(), String::from_utf8_lossy(&output.stderr));
     }
