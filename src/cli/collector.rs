@@ -177,7 +177,8 @@ impl Collector {
         let reads_host = reach == Reach::ClusterAndHost;
         let mut host = None;
         if reads_host {
-            let (poll, evidence) = (self.poll.handle(), Arc::clone(&self.evidence));
+            let poll = self.poll.handle();
+            let evidence = Arc::clone(&self.evidence);
             let early = self.preparation.take();
             let preparation =
                 early.unwrap_or_else(|| spawn(poll.clone().prepare_inspection(Arc::clone(&evidence))));

@@ -71,7 +71,8 @@ impl ValueText {
         let new_lines = self.lines();
         // `TextDiff` would add each algorithm of that library to the program.
         let mut changes = Compact::new(Replace::new(Capture::new()), &old_lines, &new_lines);
-        let (old_range, new_range) = (0..old_lines.len(), 0..new_lines.len());
+        let old_range = 0..old_lines.len();
+        let new_range = 0..new_lines.len();
         let deadline = Some(Instant::now() + DIFF_TIMEOUT);
         let Ok(()) =
             myers::diff_deadline(&mut changes, &old_lines, old_range, &new_lines, new_range, deadline);

@@ -19,7 +19,7 @@ use crate::ops::key_range::KeyTarget;
 const MAX_BATCH_KEYS: u64 = 1_000;
 /// etcd tells the size of a value only with the value. Keys that the plan has not read can have 1.5 MiB each.
 const MAX_UNREAD_BATCH_KEYS: u64 = 100;
-/// The largest size that such a batch can have. No batch in a db of this size can exceed it, whatever its length.
+/// The worst case of such a batch. A batch cannot be larger than its db, so a db up to this size gets long batches.
 const MAX_UNREAD_BYTES: Bytes = Bytes(MAX_UNREAD_BATCH_KEYS * (3 << 19));
 /// Each member reads the values of a batch to compare their revisions.
 const MAX_BATCH_BYTES: u64 = 4 << 20;

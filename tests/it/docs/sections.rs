@@ -27,7 +27,9 @@ pub fn findings() -> String {
             let section = page.split("\n##").find(|section| section.starts_with(&format!("# `{name}`")));
             let list = section.unwrap_or_default().lines().filter(|line| line.starts_with("- ")).join("\n");
             assert!(
-                !list.is_empty(),
+                ["- note", "- warning", "- critical", "- any severity"]
+                    .iter()
+                    .any(|start| list.starts_with(start)),
                 "findings.md needs the section ### `{name}` with a line such as \"- warning: its condition\""
             );
             out.push_str(&format!("\n### `{name}`{delay}\n\n{list}\n"));

@@ -67,7 +67,7 @@ impl ShownValues {
         }
     }
 
-    /// Forgets old changes. Of the other ones that are not recent, each second keeps its highest value.
+    /// Forgets the changes after [`MAX_AGE`]. After [`EXACT_AGE`], it keeps only the highest value of each second.
     fn thin_out(&mut self, now: Timestamp) {
         self.series.retain(|_, changes| {
             let expired = changes.partition_point(|(at, _)| time_between(*at, now) > MAX_AGE);
